@@ -43,6 +43,7 @@ mod aggregate;
 mod append;
 mod budget;
 mod build_side;
+mod checkpoints;
 mod clustered;
 mod column_cache;
 mod columns;

@@ -3,10 +3,12 @@
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
 
 use cairn_sql_binder::tree::Query;
 use cairn_sql_types::memory_quota::MemoryQuota;
 use cairn_sql_types::{Datum, SqlError, SqlState};
+use datafusion::arrow::array::RecordBatch;
 use datafusion::catalog::Session;
 use datafusion::common::Result;
 use datafusion::execution::SessionStateBuilder;
@@ -22,7 +24,7 @@ use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::combine_partial_final_agg::CombinePartialFinalAggregate;
 use datafusion::physical_optimizer::ensure_coop::EnsureCooperative;
 use datafusion::physical_optimizer::filter_pushdown::FilterPushdown;
-use datafusion::physical_plan::{ExecutionPlan, execute_stream};
+use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream, execute_stream};
 use datafusion::physical_planner::{DefaultPhysicalPlanner, PhysicalPlanner};
 use datafusion::prelude::SessionConfig;
 use futures::StreamExt;
@@ -31,6 +33,7 @@ use tokio::sync::mpsc;
 use crate::PreparedQuery;
 use crate::budget::{Budget, RoleCharge};
 use crate::build_side::ChooseBuildSide;
+use crate::checkpoints::{self, Interruptible};
 use crate::context::Run;
 use crate::error::unwrap;
 use crate::explain_analyze;
@@ -162,8 +165,8 @@ pub(crate) fn session(
         .with_config(config)
         .with_runtime_env(runtime.build_arc().map_err(unwrap)?)
         .with_analyzer_rules(Vec::new())
-        .with_optimizer_rules(rules)
-        .with_physical_optimizer_rules(physical)
+        .with_optimizer_rules(rules.into_iter().map(|rule| Arc::new(Interruptible(rule)) as _).collect())
+        .with_physical_optimizer_rules(physical.into_iter().map(|rule| Arc::new(Interruptible(rule)) as _).collect())
         .with_query_planner(Arc::new(Planner))
         .build())
 }
@@ -222,18 +225,19 @@ async fn produce(
     run.check_cancel()?;
     let role = resources.quota.clone().map(RoleCharge::new);
     let session = session(resources, role.as_ref(), tables, size, run.measured.is_some())?;
-    let anew = || plan(&query.query, run, &session, tables);
-    let (plan, types) = match tables {
-        MemoryMode::Fit if size.rows == BATCH => query.plan.or_plan(run, anew)?,
-        _ => anew()?,
+    let planning = async {
+        let anew = || plan(&query.query, run, &session, tables);
+        let (plan, types) = match tables {
+            MemoryMode::Fit if size.rows == BATCH => query.plan.or_plan(run, anew)?,
+            _ => anew()?,
+        };
+        materialize::prune_columns(&plan, &session).map_err(unwrap)?;
+        // Call the planner directly, because the session would optimize the plan again.
+        Ok((Planner.create_physical_plan(&plan, &session).await.map_err(unwrap)?, types))
     };
-    materialize::prune_columns(&plan, &session).map_err(unwrap)?;
-    // Call the planner directly, because the session would optimize the plan again.
-    let physical = Planner.create_physical_plan(&plan, &session).await.map_err(unwrap)?;
+    let (physical, types) = checkpoints::guarded(run, planning).await?;
     let mut stream = execute_stream(physical.clone(), session.task_ctx()).map_err(unwrap)?;
-    while let Some(batch) = stream.next().await {
-        run.check_cancel()?;
-        let batch = batch.map_err(unwrap)?;
+    while let Some(batch) = next_batch(&mut stream, run).await? {
         let rows = run.guarded(|| value::rows(batch.columns(), &types, batch.num_rows()))?;
         drop(batch);
         if !rows.is_empty() && (size.decide_restart().is_some() || !reader.send(Some(Ok(rows))).await) {
@@ -244,6 +248,19 @@ async fn produce(
         measured.set(explain_analyze::lines(&physical));
     }
     Ok(())
+}
+
+/// Returns the next batch. Every leaf yields periodically, so this also stops a plan whose operators do not poll for
+/// cancellation, such as a DISTINCT over materialized rows.
+async fn next_batch(stream: &mut SendableRecordBatchStream, run: &Run) -> Result<Option<RecordBatch>, SqlError> {
+    std::future::poll_fn(|context| {
+        let polled = stream.poll_next_unpin(context);
+        if !matches!(polled, Poll::Ready(None)) {
+            run.check_cancel()?;
+        }
+        polled.map(|batch| batch.transpose().map_err(unwrap))
+    })
+    .await
 }
 
 /// The channel to the consumer, which applies backpressure.

@@ -188,7 +188,10 @@ impl Writer {
             }
             (Writer::Numeric(out, _), Datum::Null) => out.append_null(),
             (Writer::Binary(out, _), Datum::Null) => out.append_null(),
-            (Writer::Binary(out, _), Datum::Bytea(value)) => out.append_value(value),
+            (Writer::Binary(out, _), Datum::Bytea(value)) => {
+                guard::reserve(value.len());
+                out.append_value(value);
+            }
             (Writer::Binary(out, _), Datum::Uuid(value)) => out.append_value(value),
             (Writer::Binary(out, buffer), value) => {
                 buffer.clear();

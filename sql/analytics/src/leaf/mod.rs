@@ -52,6 +52,7 @@ pub(crate) use self::source::ROW_ID;
 use self::source::{Columns, Reading, Scan, ScanSpec, Source};
 pub(crate) use self::stored::StoredRows;
 pub(crate) use self::system_rows::SystemRowCache;
+use crate::checkpoints::checkpoint;
 use crate::context::Run;
 use crate::error::wrap;
 use crate::explain::scanned;
@@ -104,6 +105,7 @@ impl Leaf {
 #[async_trait::async_trait]
 impl TableProvider for Leaf {
     fn schema(&self) -> SchemaRef {
+        checkpoint();
         self.schema.clone()
     }
 
@@ -126,6 +128,7 @@ impl TableProvider for Leaf {
         filters: &[Expr],
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
+        checkpoint();
         self.source.check(&self.run).map_err(wrap)?;
         let columns = projection.cloned().unwrap_or_else(|| (0..self.types.len()).collect());
         let (conditions, access) = self.plan(filters)?;

@@ -12,6 +12,7 @@ use super::scope::{Plan, Slot, is_volatile};
 use super::{Domain, Lowered, Lowerer};
 use crate::aggregate::{Call, Kernel, Stage};
 use crate::append::Append;
+use crate::checkpoints::checkpoint;
 use crate::error;
 use crate::function::SortableKey;
 use crate::sortable;
@@ -23,6 +24,7 @@ pub(super) fn select(plan: LogicalPlan, slots: &[Slot]) -> Result<LogicalPlan, S
 }
 
 pub(super) fn project(plan: LogicalPlan, exprs: Vec<Expr>) -> Result<LogicalPlan, SqlError> {
+    checkpoint();
     // Skip validation for plain columns. DataFusion searches the whole plan for each name, which for a thousand columns
     // takes longer than the query.
     let unqualified = plan.schema().iter().all(|(table, _)| table.is_none());

@@ -43,6 +43,7 @@ use self::step::Step;
 pub(crate) use self::step::work_tables;
 use self::store::Store;
 use crate::build_side::Estimate;
+use crate::checkpoints::checkpoint;
 use crate::error::wrap;
 use crate::leaf::properties;
 
@@ -234,6 +235,8 @@ pub(crate) struct MaterializedTable(pub(crate) Arc<Materialized>);
 #[async_trait::async_trait]
 impl TableProvider for MaterializedTable {
     fn schema(&self) -> SchemaRef {
+        // Projection pushdown rewrites the whole plan in one call, and calls this for each scan.
+        checkpoint();
         self.0.schema.clone()
     }
 
@@ -248,6 +251,7 @@ impl TableProvider for MaterializedTable {
         _: &[Expr],
         _: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
+        checkpoint();
         let materialized = self.0.clone();
         let stored = materialized.columns();
         let plan = materialized.only(&stored)?;

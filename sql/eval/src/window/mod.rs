@@ -8,7 +8,7 @@
 //! every row of a moving frame.
 //!
 //! [`evaluate`] is the simple entry point. [`Window`] also serves a caller that has many partitions, knows the peer
-//! groups, or passes a partition in pieces.
+//! groups, or passes a partition in pieces. `Evaluation` serves one that must pause between rows.
 
 mod frame;
 mod range;
@@ -45,11 +45,53 @@ pub struct Partition<'a> {
 
 /// Computes a call for every row of a partition.
 pub fn evaluate(call: &WindowCall, input: &Partition<'_>, context: &EvalContext<'_>) -> Result<Vec<Datum>, SqlError> {
-    let window = Window::new(call, WindowFrame::new(call, input.start_offset, input.end_offset)?)?;
-    let keys: SmallVec<[_; 4]> = call.order_by.iter().map(|key| key.expr.ty().id).zip(input.order).collect();
-    let mut peers = Peers::default();
-    peers.find(input.len, |row| keys.iter().any(|(ty, key)| is_distinct(*ty, &key[row - 1], &key[row])));
+    let Evaluation { window, peers, .. } = Evaluation::new(call, input)?;
     window.evaluate(input, &peers, &mut Carried::default(), context, &|| Ok(()))
+}
+
+/// The evaluation of a call over one partition, one row at a time.
+#[doc(hidden)]
+pub struct Evaluation {
+    window: Window,
+    peers: Peers,
+    next: Position,
+    aggregation: Option<Aggregation>,
+}
+
+impl std::fmt::Debug for Evaluation {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Evaluation").field("next", &self.next).finish_non_exhaustive()
+    }
+}
+
+impl Evaluation {
+    /// Checks the frame's offsets and finds the peer groups.
+    pub fn new(call: &WindowCall, input: &Partition<'_>) -> Result<Self, SqlError> {
+        let window = Window::new(call, WindowFrame::new(call, input.start_offset, input.end_offset)?)?;
+        let keys: SmallVec<[_; 4]> = call.order_by.iter().map(|key| key.expr.ty().id).zip(input.order).collect();
+        let mut peers = Peers::default();
+        peers.find(input.len, |row| keys.iter().any(|(ty, key)| is_distinct(*ty, &key[row - 1], &key[row])));
+        Ok(Self { window, peers, next: Position { row: 0, group: 0 }, aggregation: None })
+    }
+
+    /// Appends the next row's value to those of the earlier rows. Returns the number of rows that it had to aggregate
+    /// again. The partition must have another row.
+    pub fn step(
+        &mut self,
+        input: &Partition<'_>,
+        context: &EvalContext<'_>,
+        results: &mut Vec<Datum>,
+    ) -> Result<usize, SqlError> {
+        let (pass, at) = (Pass { window: &self.window, input, peers: &self.peers, context }, self.next);
+        self.next.row += 1;
+        self.next.group += usize::from(self.next.row == self.peers.start(at.group + 1));
+        let Function::Aggregate(aggregate) = self.window.function else {
+            results.push(pass.value(at, &Carried::default())?);
+            return Ok(0);
+        };
+        let aggregation = self.aggregation.get_or_insert_with(|| Aggregation::new(&self.window, aggregate, None));
+        pass.aggregate_row(aggregation, at, results, &|| Ok(()))
+    }
 }
 
 fn is_distinct(ty: TypeId, a: &Datum, b: &Datum) -> bool {
@@ -209,6 +251,24 @@ fn place_of(parts: &[(usize, usize)], mut nth: usize) -> Option<usize> {
     None
 }
 
+/// What an aggregate carries from one row to the next.
+struct Aggregation {
+    aggregate: &'static Aggregate,
+    sliding: Option<Sliding>,
+    /// The state of a growing frame, and the number of rows that it has taken.
+    state: Box<dyn AggregateState>,
+    taken: usize,
+    last_frame: Option<(usize, usize)>,
+}
+
+impl Aggregation {
+    fn new(window: &Window, aggregate: &'static Aggregate, state: Option<Box<dyn AggregateState>>) -> Self {
+        let fresh = || (aggregate.state)(&window.types);
+        let sliding = (!window.frame.excludes() && !window.frame.grows()).then(fresh).and_then(Sliding::new);
+        Self { aggregate, sliding, state: state.unwrap_or_else(fresh), taken: 0, last_frame: None }
+    }
+}
+
 /// The evaluation of one call over one partition.
 struct Pass<'a> {
     window: &'a Window,
@@ -229,40 +289,52 @@ impl Pass<'_> {
         before: &mut Carried,
         check_cancel: &dyn Fn() -> Result<(), SqlError>,
     ) -> Result<Vec<Datum>, SqlError> {
-        let (frame, context) = (&self.window.frame, self.context);
-        let take = |state: &mut dyn AggregateState, row: usize| self.update(aggregate, state, row);
-        let fresh = || (aggregate.state)(&self.window.types);
-        let is_whole = !frame.excludes();
-        let mut sliding = (is_whole && !frame.grows()).then(fresh).and_then(Sliding::new);
-        let mut state = before.state.take().unwrap_or_else(fresh);
-        let (mut taken, mut last) = (0, None);
-        let mut results: Vec<Datum> = Vec::with_capacity(self.input.len);
+        let mut aggregation = Aggregation::new(self.window, aggregate, before.state.take());
+        let mut results = Vec::with_capacity(self.input.len);
         for at in self.peers.positions() {
-            let (start, end) = self.frame(at)?;
-            let value = if is_whole && last == Some((start, end)) {
-                results[at.row - 1].clone()
-            } else if frame.grows() {
-                // The end of such a frame never moves backward.
-                (taken..end).try_for_each(|member| take(&mut *state, member))?;
-                taken = taken.max(end);
-                state.finish(context)?
-            } else if let Some(sliding) = sliding.as_mut().filter(|_| end - start >= SLIDING_MIN) {
-                check_cancel()?;
-                sliding.value(start..end, take, context)?
-            } else {
-                check_cancel()?;
-                let mut state = fresh();
-                let mut members = frame.parts(at, self.peers, (start, end)).into_iter().flat_map(|(from, to)| from..to);
-                members.try_for_each(|member| take(&mut *state, member))?;
-                state.finish(context)?
-            };
-            // The results of an aggregate such as `string_agg` can grow quadratically.
-            guard::poll(20)?;
-            results.push(value);
-            last = Some((start, end));
+            self.aggregate_row(&mut aggregation, at, &mut results, check_cancel)?;
         }
-        before.state = Some(state);
+        before.state = Some(aggregation.state);
         Ok(results)
+    }
+
+    /// Appends the value of one row. Returns the length of its frame if that had to be recomputed, and otherwise 0.
+    #[inline(always)]
+    fn aggregate_row(
+        &self,
+        aggregation: &mut Aggregation,
+        at: Position,
+        results: &mut Vec<Datum>,
+        check_cancel: &dyn Fn() -> Result<(), SqlError>,
+    ) -> Result<usize, SqlError> {
+        let (frame, context, aggregate) = (&self.window.frame, self.context, aggregation.aggregate);
+        let Aggregation { sliding, state, taken, last_frame, .. } = aggregation;
+        let take = |state: &mut dyn AggregateState, row: usize| self.update(aggregate, state, row);
+        let (start, end) = self.frame(at)?;
+        let mut recomputed = 0;
+        let value = if !frame.excludes() && *last_frame == Some((start, end)) {
+            results[at.row - 1].clone()
+        } else if frame.grows() {
+            // The end of such a frame never moves backward.
+            (*taken..end).try_for_each(|member| take(&mut **state, member))?;
+            *taken = end.max(*taken);
+            state.finish(context)?
+        } else if let Some(sliding) = sliding.as_mut().filter(|_| end - start >= SLIDING_MIN) {
+            check_cancel()?;
+            sliding.value(start..end, take, context)?
+        } else {
+            check_cancel()?;
+            recomputed = end - start;
+            let mut state = (aggregate.state)(&self.window.types);
+            let mut members = frame.parts(at, self.peers, (start, end)).into_iter().flat_map(|(from, to)| from..to);
+            members.try_for_each(|member| take(&mut *state, member))?;
+            state.finish(context)?
+        };
+        // The results of an aggregate such as `string_agg` can grow quadratically.
+        guard::poll(20)?;
+        results.push(value);
+        *last_frame = Some((start, end));
+        Ok(recomputed)
     }
 
     fn update(&self, aggregate: &Aggregate, state: &mut dyn AggregateState, row: usize) -> Result<(), SqlError> {

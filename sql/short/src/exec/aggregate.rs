@@ -167,6 +167,8 @@ impl Operator for Aggregate {
         loop {
             let Phase::Returning { set, group, has_more } = self.phase else {
                 let has_row = self.input.next(cx)?;
+                // A row is added to every grouping set.
+                cx.work.spend(self.sets.len().saturating_sub(1) as u64);
                 if !(has_row && self.add(cx)?) {
                     self.add_empty_groups();
                     self.phase = Phase::Returning { set: 0, group: 0, has_more: has_row };

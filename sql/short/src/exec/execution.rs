@@ -312,6 +312,13 @@ impl Work {
         self.credit += units;
     }
 
+    /// Records work that brings the end of the time slice closer, but does not make the statement escalate.
+    #[inline]
+    pub(crate) fn spend(&mut self, units: u64) {
+        self.done += units;
+        self.credit += units;
+    }
+
     #[cold]
     fn check(&mut self) -> Result<(), Stop> {
         let Limits { rows_visited_max, rows_per_turn, time_max, .. } = self.limits;

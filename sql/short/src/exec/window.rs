@@ -1,16 +1,21 @@
 //! The Window operator. It buffers one partition of its sorted input and evaluates the calls that share a window.
+//! A time slice can end after any row of a call.
 
 use std::ops::Range;
 use std::sync::Arc;
 
 use cairn_sql_binder::tree::WindowCall;
-use cairn_sql_eval::window::{Partition, evaluate};
+use cairn_sql_eval::window::{Evaluation, Partition};
+use cairn_sql_types::guard::HeapMark;
 use cairn_sql_types::{Datum, guard};
 
 use super::register::{RegisterId, SavedRow};
 use super::sort::{SortColumn, compare_rows};
 use super::{Context, Memory, Node, Operator};
 use crate::api::Stop;
+
+/// The rows of a recomputed frame that count as one unit of work.
+const FRAME_ROWS_PER_UNIT: usize = 32;
 
 /// The plan of a [`Window`].
 pub(crate) struct WindowPlan {
@@ -43,6 +48,8 @@ pub(crate) struct Window {
     rows: Vec<SavedRow>,
     /// The results of each call so far, once the partition is complete.
     results: Option<Vec<Vec<Datum>>>,
+    /// The call whose evaluation has begun and not finished.
+    running: Option<RunningCall>,
     /// The next row to return.
     next: usize,
     /// The first row of the next partition, unless the input has ended.
@@ -58,6 +65,7 @@ impl Window {
             plan: plan.clone(),
             rows: Vec::new(),
             results: None,
+            running: None,
             next: 0,
             following: None,
             memory: Memory::default(),
@@ -82,28 +90,66 @@ impl Window {
 
     fn clear(&mut self) {
         self.rows.clear();
-        (self.results, self.next, self.following) = (None, 0, None);
+        (self.results, self.running, self.next, self.following) = (None, None, 0, None);
         self.memory.release();
     }
 }
 
-/// Evaluates one call over a partition that has at least one row.
-fn evaluate_call(
-    rows: &[SavedRow],
-    order: Range<usize>,
-    inputs: &WindowInputs,
-    cx: &Context<'_, '_>,
-) -> Result<Vec<Datum>, Stop> {
-    let column = |at: usize| rows.iter().map(|row| row.first_values()[at].clone()).collect::<Vec<_>>();
-    let (args, order): (Vec<_>, Vec<_>) = (inputs.args.clone().map(column).collect(), order.map(column).collect());
-    let filter = inputs.filter.map(column);
-    let [start_offset, end_offset] = inputs.offsets.map(|at| at.map(|at| &rows[0].first_values()[at]));
-    let partition =
-        Partition { len: rows.len(), args: &args, filter: filter.as_deref(), order: &order, start_offset, end_offset };
-    let context = cx.exec.eval;
-    // A whole partition may take longer than one function call.
-    let limits = || guard::Limits { time_max: None, ..context.host.limits() };
-    guard::run(limits, || evaluate(&inputs.call, &partition, context)).map_err(Stop::Error)
+/// The inputs of one call, as columns of a partition that has at least one row.
+struct Columns {
+    len: usize,
+    args: Vec<Vec<Datum>>,
+    filter: Option<Vec<Datum>>,
+    order: Vec<Vec<Datum>>,
+    offsets: [Option<Datum>; 2],
+}
+
+impl Columns {
+    fn partition(&self) -> Partition<'_> {
+        let [start_offset, end_offset] = self.offsets.each_ref().map(Option::as_ref);
+        let (len, filter) = (self.len, self.filter.as_deref());
+        Partition { len, args: &self.args, filter, order: &self.order, start_offset, end_offset }
+    }
+}
+
+/// The evaluation of one call over a partition.
+struct RunningCall {
+    columns: Columns,
+    evaluation: Evaluation,
+    results: Vec<Datum>,
+}
+
+impl RunningCall {
+    fn new(rows: &[SavedRow], order: Range<usize>, inputs: &WindowInputs) -> Result<Self, Stop> {
+        let column = |at: usize| rows.iter().map(|row| row.first_values()[at].clone()).collect::<Vec<_>>();
+        let columns = Columns {
+            len: rows.len(),
+            args: inputs.args.clone().map(column).collect(),
+            filter: inputs.filter.map(column),
+            order: order.map(column).collect(),
+            offsets: inputs.offsets.map(|at| at.map(|at| rows[0].first_values()[at].clone())),
+        };
+        let evaluation = Evaluation::new(&inputs.call, &columns.partition())?;
+        Ok(Self { columns, evaluation, results: Vec::with_capacity(rows.len()) })
+    }
+
+    /// Continues until the call has all its results or the time slice ends, and charges what it has allocated.
+    fn resume(&mut self, cx: &mut Context<'_, '_>, memory: &mut Memory) -> Result<Vec<Datum>, Stop> {
+        let (context, partition, before) = (cx.exec.eval, self.columns.partition(), HeapMark::now());
+        let steps = || {
+            let mut recomputed = 0;
+            while self.results.len() < partition.len {
+                if let Err(stop) = cx.work.count(1 + (recomputed / FRAME_ROWS_PER_UNIT) as u64) {
+                    return Ok(Some(stop));
+                }
+                recomputed = self.evaluation.step(&partition, context, &mut self.results)?;
+            }
+            Ok(None)
+        };
+        let stop = guard::run(|| context.host.limits(), steps).map_err(Stop::Error)?;
+        memory.charge(cx, before.growth())?;
+        stop.map_or_else(|| Ok(std::mem::take(&mut self.results)), Err)
+    }
 }
 
 impl Operator for Window {
@@ -121,8 +167,12 @@ impl Operator for Window {
         }
         let (WindowPlan { registers, output, spec }, results) = (&*self.plan, self.results.get_or_insert_default());
         while let Some(inputs) = spec.calls.get(results.len()) {
-            cx.work.count(self.rows.len() as u64)?;
-            results.push(evaluate_call(&self.rows, spec.order.clone(), inputs, cx)?);
+            let call = match &mut self.running {
+                Some(call) => call,
+                none => none.insert(RunningCall::new(&self.rows, spec.order.clone(), inputs)?),
+            };
+            results.push(call.resume(cx, &mut self.memory)?);
+            self.running = None;
         }
         cx.work.count(1)?;
         self.rows[self.next].restore(&mut cx.state.registers, registers);

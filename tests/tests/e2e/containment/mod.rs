@@ -1,6 +1,7 @@
 //! A statement can fail, but cannot end the server, exceed its role's memory or outlive its timeout.
 
 mod functions;
+mod plans;
 
 use std::process::Command;
 
@@ -189,6 +190,8 @@ fn long_calls_leave_the_core_and_stop_when_cancelled() {
         admin.ok("insert into log values (1)");
         admin.ok(&format!("select pg_cancel_backend({})", ann.key.0));
         assert_eq!(ann.outcome(), "57014", "{statement}");
+        // The next run needs most of the quota.
+        wait_for_release(&mut ann);
         ann.ok("set statement_timeout = 300");
         assert_eq!(ann.err(statement), "57014", "{statement}");
         ann.ok("reset statement_timeout");

@@ -57,7 +57,16 @@ fn building(name: &str, args: &[TypeId]) -> Option<Compute> {
         ("upper", [T::TEXT]) => |args| in_case(args, str::make_ascii_uppercase, strings::upper_by_ctype),
         ("||", [T::TEXT, T::TEXT]) => |args| {
             let more = args.texts(1)?;
-            written(args, |text, row, out| out.extend([text, more.get(row)]))
+            written(args, |text, row, out| {
+                let parts = [text, more.get(row)];
+                let bytes = parts[0].len() + parts[1].len();
+                if bytes > out.capacity() {
+                    // The column gets a copy of the buffer.
+                    guard::reserve(2 * bytes);
+                    out.reserve(bytes);
+                }
+                out.extend(parts);
+            })
         },
         ("replace", [T::TEXT, T::TEXT, T::TEXT]) => |args| {
             let (from, to) = (args.constant_text(1).filter(|from| !from.is_empty())?, args.texts(2)?);
@@ -166,7 +175,7 @@ fn written(args: &Args<'_>, write: impl Fn(&str, usize, &mut String)) -> Option<
         args.run.check_cancel().ok()?;
         buffer.clear();
         write(text, row, &mut buffer);
-        guard::work(buffer.len() / 8);
+        guard::reserve(buffer.len());
         out.try_append_value(&buffer).ok()
     })
 }
