@@ -2,8 +2,10 @@
 
 use bytes::Bytes;
 use mlua::{Error, Lua, MultiValue, Result, Table, Value};
+use tokio::sync::mpsc::UnboundedSender;
 
-use super::interpreter::Link;
+use super::Step;
+use super::interpreter::{Link, check_running, stopped};
 use crate::reply::{Reply, format_double};
 use crate::request::VALUE_BYTES_MAX;
 
@@ -12,17 +14,24 @@ pub(super) const DEPTH_MAX: usize = 128;
 pub(super) const OUT_OF_MEMORY: &str = "not enough memory";
 
 /// Limits a copy of a Lua value. Tables can be cyclic or shared, so Lua's memory limit does not bound the copy.
+/// Lua's hook does not run meanwhile, so the budget also ends the copy of a stopped script.
 pub(super) struct Budget {
     bytes_left: usize,
     depth: usize,
+    steps: Option<UnboundedSender<crate::error::Result<Step>>>,
 }
 
 impl Budget {
     pub(super) fn new(lua: &Lua) -> Self {
-        Self { bytes_left: lua.app_data_ref::<Link>().map_or(0, |link| link.bytes_max), depth: 0 }
+        let link = lua.app_data_ref::<Link>();
+        let bytes_left = link.as_ref().map_or(0, |link| link.bytes_max);
+        Self { bytes_left, depth: 0, steps: link.map(|link| link.steps.clone()) }
     }
 
     pub(super) fn charge_bytes(&mut self, bytes: usize) -> Result<()> {
+        if self.steps.as_ref().is_some_and(UnboundedSender::is_closed) {
+            return Err(stopped());
+        }
         self.bytes_left = self.bytes_left.checked_sub(bytes).ok_or_else(|| Error::runtime(OUT_OF_MEMORY))?;
         Ok(())
     }
@@ -79,7 +88,10 @@ pub(super) fn to_lua(lua: &Lua, reply: Reply) -> Result<Value> {
 /// Builds an array one element at a time, because mlua can refer to only a few thousand values at once.
 pub(super) fn sequence(lua: &Lua, items: impl Iterator<Item = Result<Value>>) -> Result<Value> {
     let table = lua.create_table()?;
-    (1_i64..).zip(items).try_for_each(|(index, item)| table.raw_set(index, item?))?;
+    (1_i64..).zip(items).try_for_each(|(index, item)| {
+        check_running(lua, ())?;
+        table.raw_set(index, item?)
+    })?;
     Ok(Value::Table(table))
 }
 

@@ -11,8 +11,8 @@ use crate::reply::{OK, Reply};
 
 /// Above this size, a worker collects its garbage after a script, and then forgets its compiled scripts.
 const IDLE_BYTES_MAX: usize = 8 << 20;
-/// Any of these instructions may copy a long string, so they must be few.
-const INSTRUCTIONS_PER_CHECK: u32 = 500;
+/// Any of these instructions may copy a long string or shift a large table, so they must be few.
+const INSTRUCTIONS_PER_CHECK: u32 = 100;
 
 /// The worker's end of an execution. The script must stop once the other end is dropped.
 pub(super) struct Link {
@@ -90,7 +90,7 @@ fn run(lua: &Lua, runner: &Function, compiled: &mut HashMap<String, Function>, j
     Ok(Reply::Error(format!("{message} script: {}", script.sha)))
 }
 
-fn stopped() -> mlua::Error {
+pub(super) fn stopped() -> mlua::Error {
     mlua::Error::runtime("the script was stopped")
 }
 

@@ -40,6 +40,15 @@ function table.insert(list, ...)
     return insert(list, ...)
 end
 
+-- These take time in proportion to a table's size, and many calls fit between two runs of the hook.
+for _, name in ipairs({ "concat", "maxn", "remove" }) do
+    local original = table[name]
+    table[name] = function(list, ...)
+        if name == "maxn" or type(list) == "table" and #list > 1000 then host.check_running() end
+        return original(list, ...)
+    end
+end
+
 string.dump = nil
 getmetatable("").__metatable = false
 

@@ -35,6 +35,8 @@ fn a_stopped_script_ends_its_thread() {
         "while true do pcall(string.gsub, ('a'):rep(200), ('a*'):rep(10) .. 'b', '') end",
         "for _ in ('('):rep(1e6):gmatch('%b()') do end",
         "local t, s = {}, ('x'):rep(1e6) for i = 1, 1e5 do t[i] = s end while true do table.sort(t) end",
+        "local t = {} for i = 1, 21 do t = {t, t} end while true do cjson.encode(t) end",
+        "local t = {} for i = 1, 21 do t = {t, t} end while true do cmsgpack.pack(t) end",
     ];
     redis.run("config set lua-time-limit 100");
     for script in scripts {
