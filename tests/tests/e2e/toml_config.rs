@@ -72,7 +72,8 @@ fn sections_become_settings_and_users_become_roles() {
     }
 
     // The file decides at every start.
-    configure(&mut server, &path, &FILE.replace("first", "second").replace(", \"write\"", ""));
+    let changed = FILE.replace("first", "second").replace(", \"write\"", "").replace("privileges =", "roles =");
+    configure(&mut server, &path, &changed);
     server.restart().expect("the server starts");
     fails(&mut psql(&server, "writer", "second", "create table u ()"), "permission denied");
     assert_eq!(succeeds(&mut reader(&server, "table t")), "1\n");
