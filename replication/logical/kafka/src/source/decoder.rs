@@ -160,8 +160,8 @@ impl<'a> Decoder<'a> {
         is_filled.contains(&true)
     }
 
-    /// Does the work of [`Self::fill_fields`] directly on a message's text. Returns `None` if the message needs the full
-    /// parser, as it does when two fields name one column.
+    /// Does the work of [`Self::fill_fields`] directly on a message's text. Returns `None` if the message needs the
+    /// full parser, as it does when two fields name one column.
     fn scan_fields(&mut self, value: &[u8]) -> Option<Vec<Cell>> {
         if value.len() > JSON_BYTES_MAX {
             return None;
