@@ -136,6 +136,18 @@ pub fn reserve_in(length: usize, capacity: usize, more: usize) {
     if more > capacity - length { reserve(more.max(length)) } else { work(16 + more / 8) }
 }
 
+/// A checkpoint before a result of `bytes` is built. Its datum gets a copy, so it counts twice.
+#[inline]
+pub(crate) fn reserve_result(bytes: usize) {
+    reserve(2 * bytes);
+}
+
+/// Joins byte strings into a result, after a checkpoint.
+pub(crate) fn concat(parts: &[&[u8]]) -> Vec<u8> {
+    reserve_result(parts.iter().map(|part| part.len()).sum());
+    parts.concat()
+}
+
 /// Appends to a string after a checkpoint.
 #[inline]
 pub fn push_str(out: &mut String, more: &str) {

@@ -159,6 +159,7 @@ impl Answer for &Datum {
 
 impl Answer for Vec<u8> {
     fn answer(self) -> Result<Datum, SqlError> {
+        guard::reserve(self.len() / 2);
         Ok(Datum::Bytea(self.into()))
     }
 }

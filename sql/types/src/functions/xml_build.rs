@@ -190,7 +190,11 @@ fn concatenated(parts: &Array) -> Option<String> {
         true => None,
         false => Some(parts.iter().all(|(_, standalone, _)| *standalone == Some(true))),
     };
-    Some(declaration(version, standalone) + &parts.iter().map(|(.., body)| *body).collect::<String>())
+    let (mut joined, bytes) = (declaration(version, standalone), parts.iter().map(|(.., body)| body.len()).sum());
+    guard::reserve_result(bytes);
+    joined.reserve(bytes);
+    joined.extend(parts.iter().map(|(.., body)| *body));
+    Some(joined)
 }
 
 /// Implements XMLROOT. `standalone` is 1 for YES, 0 for NO, -1 for NO VALUE and 2 to keep the existing value.

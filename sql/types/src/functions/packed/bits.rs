@@ -46,7 +46,7 @@ fn overlay(bits: Bytes<'_>, new: Bytes<'_>, from: i32, length: Option<i32>) -> R
     }
     let length = length.unwrap_or(new.0.len() as i32);
     let after = from.checked_add(length).ok_or_else(out_of_range::<i32>)?;
-    Ok(Bit([part(bits.0, 1, Some(from - 1))?, new.0.to_vec(), part(bits.0, after, None)?].concat()))
+    Ok(Bit(guard::concat(&[&part(bits.0, 1, Some(from - 1))?, new.0, &part(bits.0, after, None)?])))
 }
 
 fn position(sought: Bytes<'_>, bits: Bytes<'_>) -> i32 {
@@ -123,7 +123,7 @@ functions! {
     1676 bitnot(BIT) -> BIT = f!(|a: Bytes| Bit(a.0.iter().map(|bit| bit ^ 1).collect()));
     1677 bitshiftleft(BIT, INT4) -> BIT = f!(|a: Bytes, by: i32| shifted(a, by.into()));
     1678 bitshiftright(BIT, INT4) -> BIT = f!(|a: Bytes, by: i32| shifted(a, -i64::from(by)));
-    1679 bitcat(VARBIT, VARBIT) -> VARBIT = f!(|a: Bytes, b: Bytes| Varbit([a.0, b.0].concat()));
+    1679 bitcat(VARBIT, VARBIT) -> VARBIT = f!(|a: Bytes, b: Bytes| Varbit(guard::concat(&[a.0, b.0])));
     1680 substring(BIT, INT4, INT4) -> BIT = f!(|a: Bytes, from: i32, length: i32| part(a.0, from, Some(length)).map(Bit));
     1699 substring(BIT, INT4) -> BIT = f!(|a: Bytes, from: i32| part(a.0, from, None).map(Bit));
     3030 overlay(BIT, BIT, INT4, INT4) -> BIT = f!(|a: Bytes, new: Bytes, from: i32, length: i32| overlay(a, new, from, Some(length)));

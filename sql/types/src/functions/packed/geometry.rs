@@ -3,6 +3,7 @@
 use crate::error::SqlError;
 use crate::functions::declare::{f, functions};
 use crate::functions::float::{add, subtract};
+use crate::guard;
 use crate::packed::geometry::{Bounds, Point, Shape, greatest, least, near, same};
 use crate::packed::plane::{
     above, at_least, at_most, below, crossing, is_zero, lines_are_perpendicular, segments_meet, slope, slope_of_line,
@@ -122,6 +123,7 @@ fn closest(to: &Shape, on: &Shape) -> Result<Option<Point>, SqlError> {
 fn joined(a: Shape, b: Shape) -> Option<Shape> {
     match (a, b) {
         (Shape::Path { closed: false, mut points }, Shape::Path { closed: false, points: more }) => {
+            guard::reserve_result((points.len() + more.len()) * size_of::<Point>());
             points.extend(more);
             Some(Shape::Path { closed: false, points })
         }

@@ -17,7 +17,7 @@ fn overlay(bytes: &[u8], new: &[u8], start: i32, length: i32) -> Result<Vec<u8>,
         return Err(SqlError::new(SqlState::SUBSTRING_ERROR, "negative substring length not allowed"));
     }
     let after = crate::functions::int::add(start, length)?;
-    Ok([substring(bytes, 1, Some(start - 1))?, new.to_vec(), substring(bytes, after, None)?].concat())
+    Ok(guard::concat(&[&substring(bytes, 1, Some(start - 1))?, new, &substring(bytes, after, None)?]))
 }
 
 fn position(haystack: &[u8], needle: &[u8]) -> i32 {
@@ -84,7 +84,7 @@ functions! {
     720 octet_length(BYTEA) -> INT4 = f!(|bytes: &[u8]| bytes.len() as i32);
     1810 bit_length(BYTEA) -> INT4 = f!(|bytes: &[u8]| bytes.len() as i32 * 8);
     6163 bit_count(BYTEA) -> INT8 = f!(|bytes: &[u8]| bytes.iter().map(|b| i64::from(b.count_ones())).sum::<i64>());
-    2011 byteacat(BYTEA, BYTEA) -> BYTEA = f!(|a: &[u8], b: &[u8]| [a, b].concat());
+    2011 byteacat(BYTEA, BYTEA) -> BYTEA = f!(|a: &[u8], b: &[u8]| guard::concat(&[a, b]));
     2086 substr(BYTEA, INT4) -> BYTEA = f!(|bytes: &[u8], start: i32| substring(bytes, start, None));
     2085 substr(BYTEA, INT4, INT4) -> BYTEA = f!(|bytes: &[u8], start: i32, length: i32| substring(bytes, start, Some(length)));
     2013 substring(BYTEA, INT4) -> BYTEA = f!(|bytes: &[u8], start: i32| substring(bytes, start, None));

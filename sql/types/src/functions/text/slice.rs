@@ -3,6 +3,7 @@
 use crate::error::{SqlError, SqlState};
 use crate::functions::declare::{f, functions};
 use crate::functions::int::{add, out_of_range};
+use crate::guard;
 
 use super::basic::char_count;
 
@@ -57,7 +58,9 @@ fn overlay(text: &str, new: &str, start: i32, length: i32) -> Result<String, Sql
         return Err(SqlError::new(SqlState::SUBSTRING_ERROR, "negative substring length not allowed"));
     }
     let after = add(start, length).map_err(|_| out_of_range::<i32>())?;
-    Ok([substring(text, 1, Some(start - 1))?, new, substring(text, after, None)?].concat())
+    let parts = [substring(text, 1, Some(start - 1))?, new, substring(text, after, None)?];
+    guard::reserve_result(parts.iter().map(|part| part.len()).sum());
+    Ok(parts.concat())
 }
 
 /// Returns field n, counting from the end if n is negative, or an empty string if there is no such field.
