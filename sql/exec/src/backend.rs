@@ -1,7 +1,6 @@
 //! The backend: the execution state of one connection, which consists of its transaction, settings and locks.
 
 use std::any::Any;
-use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -12,35 +11,30 @@ use cairn_sql_short::Scratch;
 use cairn_sql_types::encoding::Encoding;
 use cairn_sql_types::memory_quota::SessionMemory;
 use cairn_sql_types::{SqlError, SqlState};
-use cairn_txn::ReadView;
-use tokio::sync::Notify;
 
 use crate::audit::{self, SessionAudit};
-use crate::auth::current_role::{CachedStamp, IS_SUPERUSER, compute_identity};
+use crate::auth::current_role::{IS_SUPERUSER, compute_identity};
 use crate::auth::parameters::check_parameter;
 use crate::cancel::CancelFlag;
 use crate::client::Severity;
 use crate::core::Core;
 use crate::core::activity::{self, Origin, SessionActivity};
 use crate::core::database::{Database, apply_stored_defaults};
-use crate::core::reader::OffloadedActivity;
 use crate::cumulative::BackendStatistics;
 use crate::dispatcher::Dispatcher;
 use crate::execute::offload::OffloadedCalls;
-use crate::functions::sequences::SessionSequences;
-use crate::functions::set_config::PendingSettings;
 use crate::functions::side_effects::SideEffects;
 use crate::layers::{Layers, RemoteSlot, RoutineSlot, SessionSlot, Slot};
 use crate::quota::{self, MemoryOwner};
 use crate::remote::Remote;
+use crate::scopes::{ConnectionScope, StatementScope, TransactionScope};
 use crate::settings::Settings;
 use crate::settings::system::Source;
 use crate::transaction::advisory::{AdvisoryKey, AdvisoryMode};
-use crate::transaction::descriptors::Descriptors;
 use crate::transaction::handover::Mobility;
-use crate::transaction::notify::{Notification, PendingNotifications};
-use crate::transaction::state::{Characteristics, Modes, TransactionState};
-use crate::transaction::temp_objects::{self, TemporaryObjects};
+use crate::transaction::notify::Notification;
+use crate::transaction::state::{Modes, TransactionState};
+use crate::transaction::temp_objects;
 
 /// The parameters of a new connection.
 #[derive(Debug)]
@@ -61,8 +55,8 @@ pub struct ConnectInfo {
 
 /// The execution state of one client's session, named after PostgreSQL's backend process.
 ///
-/// The public fields are the state that the higher crates work with. The state of the running statement is private to
-/// this crate, which resets and restores it when a statement begins, restarts or is suspended.
+/// The public fields are the state that the higher crates work with. The rest is private to this crate, in one scope for
+/// each lifetime. A new field belongs in one of the scopes.
 pub struct Backend {
     /// The state shared with the other backends of this thread.
     pub core: Rc<Core>,
@@ -84,72 +78,24 @@ pub struct Backend {
     pub memory: Arc<SessionMemory>,
     /// The transaction state, which contains the running transaction.
     pub state: TransactionState,
-    /// The values for `currval` and `lastval`, and the running statement's allocations.
-    pub(crate) sequences: RefCell<SessionSequences>,
-    /// The arrival time of the first message since the last Sync, which is the timestamp of their shared transaction.
-    pub(crate) pipeline_start: Option<i64>,
-    /// Whether the next Execute can reuse the recorded statement timestamp. See `record_execute_time`.
-    pub(crate) time_recorded: Cell<bool>,
-    /// Settings that a failure or a function has changed and that still need a ParameterStatus message.
-    pub(crate) unreported_settings: Vec<&'static str>,
-    /// What a participant reports together with its clock.
-    pub(crate) clock_answer: String,
-    /// The transaction has changed the role, so `is_superuser` may differ from the value last reported.
-    pub(crate) role_changed: bool,
-    /// The running statement's pending `set_config` calls.
-    pub(crate) set_config: RefCell<PendingSettings>,
     /// The statement's other deferred side effects.
     pub side_effects: SideEffects,
     /// The transaction-level advisory locks, in acquisition order.
     pub transaction_locks: Vec<(AdvisoryKey, AdvisoryMode)>,
-    /// On a coordinator, the tables that the transaction uses.
-    pub(crate) table_locks: Option<crate::transaction::table_locks::SessionLocks>,
-    /// The transaction's pending LISTEN, UNLISTEN and NOTIFY actions.
-    pub(crate) pending_notifications: PendingNotifications,
-    /// Signals that notifications are available. `None` if the session does not listen.
-    pub(crate) notification_signal: Option<Rc<Notify>>,
-    /// The short executor's reusable buffers, and the suspended statement.
-    pub(crate) scratch: Scratch,
-    /// The view of the statement that called the running STABLE or IMMUTABLE routine, which its statements share.
-    pub(crate) inherited_view: Option<ReadView>,
     /// The corresponding views on other replica sets.
     pub remote_views: crate::execute::remote_views::RemoteViews,
     /// What routines and triggers have done during writes that involve remote tables.
     pub remote_routines: crate::execute::remote_routines::RemoteRoutines,
-    /// The past queries of the running statement, if it has any.
-    pub(crate) past_queries: Option<Rc<crate::time_travel::PastQueries>>,
-    /// The number of executions that are suspended while nested statements run.
-    pub(crate) suspended_executions: usize,
     /// The running statement's offloaded and nested function calls, with their results.
     pub offloaded: OffloadedCalls,
     /// The session's latest commit. Later reads must see it even if it has not been acknowledged yet.
     pub last_commit: LogIndex,
-    /// The characteristics for AND CHAIN after a failed block's transaction was aborted. `None` means the defaults.
-    pub(crate) failed_block: Option<Characteristics>,
-    /// The evidence of leadership that this session's commits provide.
-    pub(crate) proof: LeadershipProof,
-    /// Temporary tables, views and sequences.
-    pub(crate) temporary: TemporaryObjects,
-    /// The open large-object descriptors.
-    pub(crate) large_objects: Descriptors,
-    /// The access rule denies this client the server's files.
-    pub(crate) files_denied: bool,
-    /// The current nesting depth of PL/pgSQL calls.
-    pub(crate) call_depth: usize,
-    /// Notices that functions have raised and that are not yet sent.
-    pub(crate) deferred_notices: Vec<(Severity, SqlError)>,
-    /// Their estimated memory.
-    pub(crate) deferred_notice_bytes: usize,
-    /// The deadline of the statement whose routine is running.
-    pub(crate) outer_deadline: std::rc::Weak<std::time::Instant>,
-    pub(crate) output: crate::execute::output::OutputControl,
     /// The number of consecutive short reads.
     pub consecutive_reads: u32,
     /// An internal statement is being bound, with the privileges of the bootstrap superuser.
     pub binds_as_owner: bool,
     /// The table whose expired rows this internal session deletes. It sees all rows of that table.
     pub expiring_table: Option<Oid>,
-    pub(crate) privileges_stamp: RefCell<Option<CachedStamp>>,
     /// The state of the plugin host, once the session has called it.
     pub plugin_state: Option<Rc<dyn Any>>,
     /// Runs nested statements, commands and routines.
@@ -162,10 +108,11 @@ pub struct Backend {
     pub routine_cache: Slot<RoutineSlot>,
     /// Connections to participants, and the state of the distributed transaction.
     pub remote_state: Slot<RemoteSlot>,
-    /// The activity record shared with the primary core, if this is an offloaded session.
-    pub(crate) offloaded_activity: Option<Arc<OffloadedActivity>>,
     /// Whether the session moves to the coordinators of per-core shards.
     pub mobility: Mobility,
+    pub(crate) connection: ConnectionScope,
+    pub(crate) transaction: TransactionScope,
+    pub(crate) statement: StatementScope,
 }
 
 /// Evidence of leadership. A durable commit proves that the reads before it were not stale, which matters on a leader
@@ -257,8 +204,10 @@ impl Backend {
         }
         let Layers { dispatcher, remote } = core.layers;
         Ok(Self {
+            connection: ConnectionScope::default(),
+            transaction: TransactionScope::default(),
+            statement: StatementScope::new(Scratch::new(core.cumulative.clone())),
             statistics,
-            scratch: Scratch::new(core.cumulative.clone()),
             dispatcher,
             remote,
             session_state: dispatcher.new_session_state(),
@@ -268,7 +217,6 @@ impl Backend {
             binds_as_owner: false,
             expiring_table: None,
             plugin_state: None,
-            privileges_stamp: RefCell::default(),
             database,
             activity,
             core,
@@ -277,37 +225,13 @@ impl Backend {
             settings,
             memory,
             state: TransactionState::Idle,
-            pipeline_start: None,
-            time_recorded: Cell::new(false),
-            sequences: RefCell::default(),
-            unreported_settings: Vec::new(),
-            clock_answer: String::new(),
-            role_changed: false,
-            set_config: RefCell::default(),
             side_effects,
             transaction_locks: Vec::new(),
-            table_locks: None,
-            pending_notifications: PendingNotifications::default(),
-            notification_signal: None,
-            inherited_view: None,
             remote_views: Default::default(),
             remote_routines: Default::default(),
-            past_queries: None,
-            suspended_executions: 0,
             offloaded: OffloadedCalls::default(),
             last_commit: LogIndex::ZERO,
-            failed_block: None,
-            proof: LeadershipProof::default(),
-            temporary: TemporaryObjects::default(),
-            large_objects: Descriptors::default(),
-            files_denied: false,
-            call_depth: 0,
-            deferred_notices: Vec::new(),
-            deferred_notice_bytes: 0,
-            outer_deadline: std::rc::Weak::new(),
-            output: Default::default(),
             consecutive_reads: 0,
-            offloaded_activity: None,
             mobility: Mobility::Fixed,
         })
     }
@@ -337,7 +261,7 @@ impl Backend {
 
     /// Denies the session the server's files, even if this instance's configuration allows them.
     pub fn deny_files(&mut self) {
-        self.files_denied = true;
+        self.connection.files_denied = true;
     }
 
     /// Returns the settings that are reported by ParameterStatus, with their values.
@@ -360,24 +284,30 @@ impl Backend {
     /// them.
     #[inline]
     pub fn has_async_messages(&self) -> bool {
-        !self.unreported_settings.is_empty() || self.notification_signal.is_some() || self.role_changed
+        !self.connection.unreported_settings.is_empty()
+            || self.connection.notification_signal.is_some()
+            || self.connection.role_changed
     }
 
     /// Returns the reported settings that have changed without a ParameterStatus. The caller sends them before
     /// ReadyForQuery.
     pub fn take_changed_settings(&mut self) -> Vec<(&'static str, String)> {
-        if self.role_changed {
+        if self.connection.role_changed {
             // The end of the transaction can restore the previous role.
-            self.role_changed = !matches!(self.state, TransactionState::Idle);
+            self.connection.role_changed = !matches!(self.state, TransactionState::Idle);
             let value = self.session_identity().is_superuser_setting();
             if !self.settings.get(IS_SUPERUSER).is_ok_and(|reported| reported == value) {
                 self.settings.set_internal(IS_SUPERUSER, value);
-                self.unreported_settings.push(IS_SUPERUSER);
+                self.connection.unreported_settings.push(IS_SUPERUSER);
             }
         }
         let clock = crate::transaction::timestamps::take_clock_report(self);
-        let mut changed: Vec<_> =
-            self.unreported_settings.drain(..).filter_map(|name| Some((name, self.settings.get(name).ok()?))).collect();
+        let mut changed: Vec<_> = self
+            .connection
+            .unreported_settings
+            .drain(..)
+            .filter_map(|name| Some((name, self.settings.get(name).ok()?)))
+            .collect();
         changed.extend(clock);
         for (name, value) in &changed {
             if *name == "application_name" {
@@ -406,7 +336,7 @@ impl Backend {
     /// Returns the evidence of leadership that this session's commits provide.
     #[inline]
     pub fn proof(&self) -> LeadershipProof {
-        self.proof
+        self.connection.proof
     }
 
     /// Returns whether a transaction block is open.
@@ -457,12 +387,12 @@ impl Backend {
 
     /// Returns whether the session listens on any channel.
     pub fn is_listening(&self) -> bool {
-        self.notification_signal.is_some()
+        self.connection.notification_signal.is_some()
     }
 
     /// Waits for notifications. They are not delivered inside a transaction.
     pub async fn wait_for_notifications(&self) {
-        match &self.notification_signal {
+        match &self.connection.notification_signal {
             Some(signal) if matches!(self.state, TransactionState::Idle) => signal.notified().await,
             _ => std::future::pending().await,
         }
@@ -470,7 +400,7 @@ impl Backend {
 
     /// Returns the notifications that can be delivered now.
     pub fn take_notifications(&mut self) -> Vec<Notification> {
-        match self.notification_signal.is_some() && matches!(self.state, TransactionState::Idle) {
+        match self.connection.notification_signal.is_some() && matches!(self.state, TransactionState::Idle) {
             true => self.core.notifications.borrow_mut().take(self.process),
             false => Vec::new(),
         }
@@ -483,13 +413,13 @@ impl Backend {
             self.core.with_shard(|shard| shard.abort(active.txn));
             self.count_rollback();
         }
-        self.table_locks = None;
+        self.transaction.table_locks = None;
         self.core.grantor.proxies.forget_session(self.process);
         self.core.sessions.unregister(self.process);
         self.core.backends.unregister(self.process);
         self.core.advisory.unlock_all(self.process, true);
         self.core.slots.retain(|slot| slot.session != Some(self.process));
-        if self.notification_signal.take().is_some() {
+        if self.connection.notification_signal.take().is_some() {
             self.core.notifications.borrow_mut().unlisten_all(self.process);
         }
         // If the log has failed, the next startup removes them.

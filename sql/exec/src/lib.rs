@@ -21,9 +21,9 @@
 //! - A commit is acknowledged only after the log has reported it durable.
 //! - This crate reaches tables on other replica sets only through [`Remote`](remote::Remote).
 //!
-//! **Reading order:** `backend`, `core`, `plan::prepare`, `transaction::locks`, `execute::statements`, `execute::step`,
-//! `execute::routing`, `execute::driver`, `execute::select`, `execute::modify`, `transaction::control`. Then `layers`,
-//! `dispatcher` and `remote` for the calls to the higher crates.
+//! **Reading order:** `backend`, `scopes`, `core`, `plan::prepare`, `transaction::locks`, `execute::statements`,
+//! `execute::step`, `execute::routing`, `execute::driver`, `execute::select`, `execute::modify`, `transaction::control`.
+//! Then `layers`, `dispatcher` and `remote` for the calls to the higher crates.
 
 pub mod audit;
 pub mod auth;
@@ -51,6 +51,7 @@ pub mod quota;
 pub mod remote;
 #[doc(hidden)]
 pub mod schema_messages;
+mod scopes;
 pub mod settings;
 #[doc(hidden)]
 pub mod subscriptions;

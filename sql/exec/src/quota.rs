@@ -130,8 +130,8 @@ impl Backend {
     pub fn check_quotas(&self) -> Result<(), SqlError> {
         let Some(active) = open_transaction(self) else { return Ok(()) };
         let bytes = active.txn.memory_bytes()
-            + self.deferred_notice_bytes
-            + self.pending_notifications.memory_bytes()
+            + self.statement.deferred_notice_bytes
+            + self.transaction.pending_notifications.memory_bytes()
             + self.settings.memory_bytes()
             + self.transaction_locks.len() * ADVISORY_LOCK_BYTES
             + active.savepoints.len() * size_of::<Savepoint>();

@@ -120,7 +120,7 @@ pub(crate) fn privileges_stamp(backend: &Backend) -> u64 {
         (backend.shared_catalog(), backend.activity.switched.borrow().as_ref().map(|own| own.role));
     let inputs =
         (backend.settings.decoded().stamps.binding(), backend.activity.role.get(), switched, backend.expiring_table);
-    let mut cached = backend.privileges_stamp.borrow_mut();
+    let mut cached = backend.connection.privileges_stamp.borrow_mut();
     match &*cached {
         Some(known) if known.inputs == inputs && Arc::ptr_eq(&known.shared, &shared) => known.stamp,
         _ => cached.insert(CachedStamp { shared, inputs, stamp: hash_privileges(backend) }).stamp,

@@ -46,7 +46,7 @@ pub fn parameter_denied(name: &str) -> SqlError {
 /// Fails with 42501 if the session may not access server files.
 pub fn check_file_access(backend: &Backend) -> Result<(), SqlError> {
     backend.require_catalog_shard()?;
-    match backend.core.config.files && !backend.files_denied {
+    match backend.core.config.files && !backend.connection.files_denied {
         true => Ok(()),
         false => Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, "permission denied to access server files")
             .hint("Anyone can COPY to stdout or from stdin. Set instance.pg.files to allow file access.")),

@@ -681,7 +681,7 @@ pub fn take_activity_snapshot(backend: &mut Backend, prepared: &Prepared) {
 /// Records that the session is waiting for its client.
 pub(crate) fn report_idle(backend: &Backend) {
     backend.side_effects.apply_unlocks();
-    backend.time_recorded.set(false);
+    backend.statement.time_recorded.set(false);
     let ended = backend.statistics.take_statement_end(backend.activity.statement_began.get());
     backend.activity.changed.set(ended.unwrap_or_else(|| backend.core.now()));
     backend.activity.state.set(match backend.state {
@@ -689,7 +689,7 @@ pub(crate) fn report_idle(backend: &Backend) {
         TransactionState::Failed(_) => ActivityState::InFailed,
         TransactionState::Implicit(_) | TransactionState::Block(_) => ActivityState::InTransaction,
     });
-    if let Some(offloaded) = &backend.offloaded_activity {
+    if let Some(offloaded) = &backend.connection.offloaded_activity {
         offloaded.changed.store(backend.activity.changed.get(), Ordering::Relaxed);
         offloaded.state.store(backend.activity.state.get() as u8, Ordering::Relaxed);
     }
@@ -698,7 +698,7 @@ pub(crate) fn report_idle(backend: &Backend) {
 /// Records that the session is running a statement.
 pub fn report_active(backend: &Backend, text: &str) {
     let now = backend.settings.decoded().eval.statement_start;
-    if let Some(offloaded) = &backend.offloaded_activity {
+    if let Some(offloaded) = &backend.connection.offloaded_activity {
         offloaded.changed.store(now, Ordering::Relaxed);
         offloaded.statement_began.store(now, Ordering::Relaxed);
         offloaded.transaction_began.store(backend.settings.decoded().eval.transaction_start, Ordering::Relaxed);

@@ -137,7 +137,7 @@ impl Backend {
 
     /// Makes this backend, on a reader core, report its activity to the record from [`Self::begin_offload`].
     pub fn report_activity_to(&mut self, activity: Arc<OffloadedActivity>) {
-        self.offloaded_activity = Some(activity);
+        self.connection.offloaded_activity = Some(activity);
     }
 }
 

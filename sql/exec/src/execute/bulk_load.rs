@@ -19,7 +19,7 @@ const FLUSH_DIVISOR: usize = 128;
 pub fn allows_bulk_load(backend: &Backend) -> bool {
     !backend.core.has_remote_tiers()
         && backend.settings.decoded().captured_tables.is_none()
-        && backend.suspended_executions == 0
+        && backend.statement.frame.suspended_executions == 0
         && !backend.state.active_ref().is_some_and(|active| active.on_demand.has_open())
 }
 

@@ -128,9 +128,9 @@ impl Run<'_> {
             && !backend.repeats_failures()
             && !backend.activity.participant.get();
         let done = loop {
-            backend.set_config.get_mut().can_suspend = applies_settings;
+            backend.statement.set_config.get_mut().can_suspend = applies_settings;
             let slice = attempt(backend, &input.rows);
-            backend.set_config.get_mut().can_suspend = false;
+            backend.statement.set_config.get_mut().can_suspend = false;
             match slice {
                 Ok(done) => break Ok(Some(done)),
                 Err(stop) => match Box::pin(self.handle(backend, stop, &mut progress, &mut input)).await {
@@ -140,7 +140,7 @@ impl Run<'_> {
             }
         };
         if progress.is_some() {
-            backend.scratch.discard_progress();
+            backend.statement.scratch.discard_progress();
             backend.offloaded.clear();
         }
         input.discard(backend);
@@ -189,7 +189,7 @@ impl Run<'_> {
     ) -> Result<Option<(Done, PendingRows)>, Failure> {
         let (mut sink, limits) = (CollectSink::default(), self.limits(backend));
         let attempt = |backend: &mut Backend, rows: &[Vec<Datum>]| {
-            if !backend.scratch.can_resume() {
+            if !backend.statement.scratch.can_resume() {
                 sink = CollectSink::default();
             }
             let slice = |exec: &mut ExecContext<'_>, _: &EvalContext<'_>| {
@@ -252,7 +252,7 @@ impl Run<'_> {
     /// Takes the table locks that an autocommit read has skipped so far, because DDL can run while it is suspended.
     /// Returns `false` if that would need a wait or a new plan.
     fn holds_table_locks(&self, backend: &mut Backend) -> bool {
-        if !self.can_escalate || !backend.scratch.can_resume() || !self.plan.is_read_only() {
+        if !self.can_escalate || !backend.statement.scratch.can_resume() || !self.plan.is_read_only() {
             return true;
         }
         matches!(locks::try_lock_statement_tables(backend, self.prepared), Ok(None))
@@ -262,8 +262,8 @@ impl Run<'_> {
     async fn resolve(&self, backend: &mut Backend, stop: Stop, progress: &mut Progress) -> Result<Next, Failure> {
         progress.fetches += u32::from(matches!(&stop, Stop::Fetch(task) if task.awaited_part().is_none()));
         let may_leave = self.can_escalate && self.plan.is_read_only();
-        let can_resume = backend.scratch.can_resume();
-        let request = backend.scratch.execution.as_mut().and_then(|execution| execution.take_request());
+        let can_resume = backend.statement.scratch.can_resume();
+        let request = backend.statement.scratch.execution.as_mut().and_then(|execution| execution.take_request());
         match stop {
             Stop::Aside if may_leave && request.is_none() => return Ok(Next::Escalate),
             Stop::Fetch(_) if may_leave && progress.fetches > FETCHES_MAX => return Ok(Next::Escalate),
@@ -296,7 +296,7 @@ impl Run<'_> {
         progress: &mut Progress,
     ) -> Result<(), Failure> {
         let Self { plan, prepared, params, deadline, .. } = *self;
-        if let Some(change) = backend.set_config.get_mut().requested.take() {
+        if let Some(change) = backend.statement.set_config.get_mut().requested.take() {
             progress.settings_before.get_or_insert(backend.settings.mark());
             return Ok(set_config::apply_requested(backend, &change)?);
         }
@@ -331,7 +331,13 @@ impl Run<'_> {
                 answer
             }
         };
-        backend.scratch.execution.iter_mut().zip([answer]).for_each(|(execution, answer)| execution.answer(answer));
+        backend
+            .statement
+            .scratch
+            .execution
+            .iter_mut()
+            .zip([answer])
+            .for_each(|(execution, answer)| execution.answer(answer));
         Ok(())
     }
 }
@@ -348,7 +354,7 @@ fn charge_buffers(
     if !matches!(slice, Ok(_) | Err(Stop::Pause | Stop::Aside)) {
         return Ok(());
     }
-    let operators = backend.scratch.execution.as_ref().map_or(0, |execution| execution.buffered_bytes());
+    let operators = backend.statement.scratch.execution.as_ref().map_or(0, |execution| execution.buffered_bytes());
     match backend.charge_memory(charge, result_bytes + operators) {
         Ok(()) => Ok(()),
         Err(_) if limits.parts_escalate => Err(Stop::Slow),
@@ -376,8 +382,8 @@ impl SessionMark {
     fn of(backend: &Backend) -> Self {
         Self {
             catalog: backend.catalog(),
-            notices: backend.deferred_notices.len(),
-            notifications: backend.pending_notifications.mark(),
+            notices: backend.statement.deferred_notices.len(),
+            notifications: backend.transaction.pending_notifications.mark(),
             settings: backend.settings.mark(),
             deferred_triggers: backend
                 .state
@@ -401,8 +407,8 @@ impl SessionMark {
         if let Some(active) = backend.state.active() {
             active.deferred_triggers.rollback_to(self.deferred_triggers);
         }
-        backend.deferred_notices.truncate(self.notices);
-        backend.pending_notifications.rollback_to(self.notifications);
+        backend.statement.deferred_notices.truncate(self.notices);
+        backend.transaction.pending_notifications.rollback_to(self.notifications);
         restore_settings(backend, self.settings);
         Ok(())
     }

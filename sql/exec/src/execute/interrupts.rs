@@ -22,7 +22,7 @@ impl Backend {
     /// Returns the deadline that `statement_timeout` gives a statement that starts now.
     #[inline]
     pub fn statement_deadline(&self) -> Option<Instant> {
-        if let Some(outer) = self.outer_deadline.upgrade() {
+        if let Some(outer) = self.statement.outer_deadline.upgrade() {
             return Some(*outer);
         }
         let timeout = self.settings.decoded().statement_timeout_ms;
@@ -33,8 +33,8 @@ impl Backend {
     #[doc(hidden)]
     #[must_use]
     pub fn share_deadline(&mut self, deadline: Option<Instant>) -> Option<Rc<Instant>> {
-        let shared = Rc::new(deadline.filter(|_| self.outer_deadline.strong_count() == 0)?);
-        self.outer_deadline = Rc::downgrade(&shared);
+        let shared = Rc::new(deadline.filter(|_| self.statement.outer_deadline.strong_count() == 0)?);
+        self.statement.outer_deadline = Rc::downgrade(&shared);
         Some(shared)
     }
 
@@ -68,7 +68,7 @@ impl Backend {
 
     /// Flushes the client's output buffer if it is large. The deadline still applies if the client does not read.
     pub async fn flush_if_full(&self, deadline: Option<Instant>, client: &mut impl Client) -> Result<(), Failure> {
-        match client.is_laden() && self.output.may_flush(&self.core, client.mark()).await? {
+        match client.is_laden() && self.connection.output.may_flush(&self.core, client.mark()).await? {
             true => Ok(self.interruptible(deadline, client.relieve()).await??),
             false => Ok(()),
         }

@@ -49,8 +49,8 @@ pub async fn run_write(
         backend.check_tables_writable(command_name(statement), prepared.tables())?;
     }
     // A routine that is declared STABLE but writes must see its own writes.
-    if backend.inherited_view.take().is_some() {
-        backend.scratch.view = None;
+    if backend.statement.frame.inherited_view.take().is_some() {
+        backend.statement.scratch.view = None;
     }
     let (mut plan, mut can_escalate) = choose_write_plan(backend, &prepared)?;
     options.describe_to(&prepared, client);
@@ -288,7 +288,7 @@ pub fn check_constant_errors(
 ) -> Result<Completed, Failure> {
     let matters = match &written {
         Ok(Completed::Tag(_)) => true,
-        Err(Failure::Sql(_)) => backend.sequences.borrow().has_allocations(),
+        Err(Failure::Sql(_)) => backend.connection.sequences.borrow().has_allocations(),
         _ => false,
     };
     if !matters || prepared.has_constants.get() == Some(&false) {
@@ -301,7 +301,7 @@ pub fn check_constant_errors(
             written
         }
         Err(error) => {
-            backend.sequences.borrow_mut().undo_allocations(&backend.core);
+            backend.connection.sequences.borrow_mut().undo_allocations(&backend.core);
             if written.is_ok() { Err(error.into()) } else { written }
         }
     }

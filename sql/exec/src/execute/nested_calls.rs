@@ -12,16 +12,16 @@ use std::time::Instant;
 
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::acl::{Kind, Privileges};
-use cairn_sql_short::Execution;
 use cairn_sql_types::functions::{procedure, replication};
 use cairn_sql_types::large::offloaded;
 use cairn_sql_types::{Datum, SqlError, SqlState};
-use cairn_txn::{ReadView, SuspendedStatement};
+use cairn_txn::SuspendedStatement;
 
 use crate::auth::parameters::denied;
 use crate::auth::role_switch::RoleSwitch;
 use crate::backend::Backend;
 use crate::failure::{Failure, txn_error};
+use crate::scopes::SuspendedFrame;
 
 /// A call of a PL/pgSQL function whose last argument is the role that it runs as.
 pub(crate) const CALL_AS_ROLE: &str = "call_procedure_as_role";
@@ -158,19 +158,19 @@ impl Backend {
     /// Returns the number of PL/pgSQL function calls in progress.
     #[inline]
     pub fn call_depth(&self) -> usize {
-        self.call_depth
+        self.statement.frame.call_depth
     }
 
     /// Records the start of a PL/pgSQL function. Its statements are part of the calling statement.
     #[inline]
     pub fn enter_function(&mut self) {
-        self.call_depth += 1;
+        self.statement.frame.call_depth += 1;
     }
 
     /// Records the end of a PL/pgSQL function, whether it succeeded or failed.
     #[inline]
     pub fn leave_function(&mut self) {
-        self.call_depth -= 1;
+        self.statement.frame.call_depth -= 1;
     }
 }
 
@@ -198,10 +198,8 @@ async fn call_as_role(backend: &mut Backend, args: &[Datum], deadline: Option<In
 /// The state of a statement while statements nested in it run.
 #[must_use = "resume the statement with it"]
 pub(crate) struct OuterStatement {
-    execution: Option<Box<Execution>>,
+    frame: SuspendedFrame,
     statement: SuspendedStatement,
-    /// Its own view, and the one that it had inherited.
-    views: [Option<ReadView>; 2],
     remote_views: [u64; 2],
     calls: NestedCallLog,
     remote: Box<dyn Any>,
@@ -213,7 +211,7 @@ pub(crate) struct OuterStatement {
 /// the writes that it has made so far.
 pub(crate) fn suspend_execution(backend: &mut Backend, shares_view: bool) -> Result<OuterStatement, SqlError> {
     backend.retain_side_effects();
-    let (mut execution, own_view) = (backend.scratch.execution.take(), backend.scratch.view);
+    let (mut execution, own_view) = (backend.statement.scratch.execution.take(), backend.statement.scratch.view);
     let (statement, view) = backend
         .with_txn(|shard, txn| {
             let mut current = own_view.unwrap_or_else(|| txn.current_view());
@@ -222,24 +220,20 @@ pub(crate) fn suspend_execution(backend: &mut Backend, shares_view: bool) -> Res
             shard.begin_part(txn).map(|()| (statement, *view))
         })
         .map_err(txn_error)?;
-    let views = [own_view, std::mem::replace(&mut backend.inherited_view, shares_view.then_some(view))];
+    let frame = backend.statement.push_frame(execution, shares_view.then_some(view));
     let remote_views = backend.remote_views.suspend(shares_view);
-    backend.call_depth += 1;
-    backend.suspended_executions += 1;
     let (calls, remote) = (std::mem::take(&mut backend.offloaded.calls), backend.remote.suspend_statement(backend));
     let binds_as_owner = std::mem::take(&mut backend.binds_as_owner);
-    Ok(OuterStatement { execution, statement, views, remote_views, calls, remote, binds_as_owner })
+    Ok(OuterStatement { frame, statement, remote_views, calls, remote, binds_as_owner })
 }
 
 impl OuterStatement {
     /// Makes it the running statement again, whether the nested statements succeeded or failed.
     pub(crate) fn resume(self, backend: &mut Backend) {
-        backend.call_depth -= 1;
-        backend.suspended_executions -= 1;
+        backend.statement.pop_frame(self.frame);
         backend.binds_as_owner = self.binds_as_owner;
-        [backend.scratch.view, backend.inherited_view] = self.views;
         backend.remote_views.resume(self.remote_views);
-        (backend.scratch.execution, backend.offloaded.calls) = (self.execution, self.calls);
+        backend.offloaded.calls = self.calls;
         backend.remote.continue_statement(backend, self.remote);
         if let Some(active) = backend.state.active() {
             active.txn.continue_statement(self.statement);

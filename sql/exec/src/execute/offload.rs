@@ -89,11 +89,11 @@ pub(crate) enum OffloadPolicy<'a> {
 /// Runs the call that suspended the statement on the worker pool, and caches its result. A `nextval` only needs
 /// a new range.
 pub(crate) async fn run_offloaded_call(backend: &Backend, deadline: Option<Instant>) -> Result<(), SqlError> {
-    let awaited = backend.sequences.borrow_mut().awaited.take();
+    let awaited = backend.connection.sequences.borrow_mut().awaited.take();
     if let Some(sequence) = awaited {
         let refill = Box::pin(sequence_ranges::refill(backend, &sequence));
         backend.interruptible(deadline, refill).await??;
-        backend.sequences.borrow_mut().refilled.push(sequence.oid);
+        backend.connection.sequences.borrow_mut().refilled.push(sequence.oid);
         return Ok(());
     }
     let call = backend

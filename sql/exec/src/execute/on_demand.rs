@@ -224,7 +224,7 @@ pub fn fetch<'a>(
         }
         backend.begin_statement()?;
         let Some(batch) = query.run(backend, rows, deadline).await? else {
-            backend.scratch.view = Some(query.view);
+            backend.statement.scratch.view = Some(query.view);
             let running = select::start_analytics(backend, &query.prepared, &query.params, deadline).await?;
             let pin = SnapshotPin::of_view(backend, &mut query.view);
             *rest = SuspendedQuery { _pin: Some(pin), ..suspended::suspend_query(backend, running) };
@@ -258,7 +258,7 @@ impl OnDemandQuery {
         let active = backend.state.active().expect("a transaction is running");
         let open = active.on_demand.open.upgrade().unwrap_or_default();
         active.on_demand.open = Rc::downgrade(&open);
-        let mut view = backend.scratch.view.unwrap_or_else(|| active.txn.current_view());
+        let mut view = backend.statement.scratch.view.unwrap_or_else(|| active.txn.current_view());
         let pin = SnapshotPin::of_view(backend, &mut view);
         Self {
             has_effects: prepared.query().is_some_and(|query| has_effects(&prepared, query)),
@@ -293,9 +293,9 @@ impl OnDemandQuery {
                 .query()
                 .is_some_and(|query| query.locking.iter().any(|own| own.wait != LockWait::SkipLocked));
         let mut has_begun = false;
-        backend.scratch.execution = execution.take();
+        backend.statement.scratch.execution = execution.take();
         let attempt = |backend: &mut Backend, _: &[Vec<Datum>]| -> Result<(), Stop> {
-            let restarts = std::mem::replace(&mut has_begun, true) && !backend.scratch.can_resume();
+            let restarts = std::mem::replace(&mut has_begun, true) && !backend.statement.scratch.can_resume();
             if locks && (restarts || run.plan.is_single_row()) {
                 *view = view.at_current_snapshot();
             } else if restarts && is_first {
@@ -303,7 +303,7 @@ impl OnDemandQuery {
             } else if restarts {
                 return Err(Stop::Error(conflict()));
             }
-            backend.scratch.view = Some(*view);
+            backend.statement.scratch.view = Some(*view);
             let slice = |exec: &mut ExecContext<'_>, _: &EvalContext<'_>| {
                 exec.limits = limits;
                 run.plan.fetch(exec, returned, &mut sink)
@@ -312,11 +312,13 @@ impl OnDemandQuery {
             backend.charge_memory(&mut sink.rows.pending.memory, sink.rows.bytes)?;
             done?;
             // The rows in a sort are in the read set, so they are locked now, while a conflict can still restart the query.
-            if validates_reads && backend.scratch.execution.as_ref().is_some_and(|own| own.buffered_bytes() > 0) {
+            if validates_reads
+                && backend.statement.scratch.execution.as_ref().is_some_and(|own| own.buffered_bytes() > 0)
+            {
                 sink.wanted = usize::MAX;
                 return Err(Stop::Pause);
             }
-            *execution = backend.scratch.execution.take();
+            *execution = backend.statement.scratch.execution.take();
             Ok(backend.charge_memory(memory, execution.as_ref().map_or(0, |own| own.buffered_bytes()))?)
         };
         if run.drive(backend, InputRows::default(), attempt).await?.is_none() {

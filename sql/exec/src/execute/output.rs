@@ -42,17 +42,17 @@ impl Backend {
     #[doc(hidden)]
     #[inline]
     pub fn output_control(&mut self) -> &mut OutputControl {
-        &mut self.output
+        &mut self.connection.output
     }
 }
 
 /// Starts or ends an attempt: a statement on a coordinator that may be rolled back and handed over.
 pub fn set_attempt(backend: &mut Backend, is_running: bool) {
-    backend.output.is_held = is_running;
-    backend.sequences.get_mut().set_journal(is_running);
+    backend.connection.output.is_held = is_running;
+    backend.connection.sequences.get_mut().set_journal(is_running);
 }
 
 /// Returns the sequence values of an attempt, so that the next core gets the same ones.
 pub fn return_sequence_values(backend: &mut Backend) {
-    backend.sequences.get_mut().undo_journal(&backend.core);
+    backend.connection.sequences.get_mut().undo_journal(&backend.core);
 }

@@ -36,10 +36,10 @@ pub fn run_point_read(
 ) -> Option<Completed> {
     let plan = point_read_plan(backend, prepared)?;
     let mut txn = begin_point_read(backend)?;
-    backend.scratch.discard_progress();
-    backend.scratch.view = None;
+    backend.statement.scratch.discard_progress();
+    backend.statement.scratch.view = None;
     backend.offloaded.clear();
-    backend.proof.fresh = false;
+    backend.connection.proof.fresh = false;
     let (mark, columns) = (client.mark(), prepared.columns().unwrap_or(&[]));
     if options.describe {
         client.row_description(columns, options.formats);

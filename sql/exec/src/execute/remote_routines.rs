@@ -70,8 +70,8 @@ pub fn may_access_tables(catalog: &Catalog, routine: Oid) -> bool {
 
 /// Counts the tables of a statement, if a VOLATILE routine or a trigger runs it.
 pub fn count_accesses(backend: &mut Backend, prepared: &Prepared) {
-    let is_nested = backend.call_depth > 0 || backend.activity.trigger_depth.get() > 0;
-    if is_nested && backend.inherited_view.is_none() && backend.remote_routines.postponed.is_none() {
+    let is_nested = backend.statement.frame.call_depth > 0 || backend.activity.trigger_depth.get() > 0;
+    if is_nested && backend.statement.frame.inherited_view.is_none() && backend.remote_routines.postponed.is_none() {
         for used in prepared.tables() {
             backend.remote_routines.accesses.entry(used.table).or_default()[usize::from(used.write)] += 1;
         }

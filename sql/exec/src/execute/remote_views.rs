@@ -67,6 +67,6 @@ pub(crate) fn use_numbered_view(backend: &mut Backend) {
     let (_, read) = backend.settings.decoded().views;
     let views = backend.state.active_ref().map_or(&[][..], |active| &active.numbered_views);
     if let Some((_, view)) = views.get(views.partition_point(|(number, _)| *number < read)) {
-        backend.scratch.view = Some(*view);
+        backend.statement.scratch.view = Some(*view);
     }
 }

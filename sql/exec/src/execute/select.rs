@@ -168,7 +168,7 @@ pub(crate) async fn collect_external(
             planned
         }
     };
-    let view = backend.scratch.execution.as_ref().map(|execution| execution.view());
+    let view = backend.statement.scratch.execution.as_ref().map(|execution| execution.view());
     let running = start_planned(backend, &planned, view, prepared, params, deadline).await?;
     Ok(collect_rows(backend, running, deadline).await?.rows.into())
 }
@@ -209,7 +209,7 @@ pub async fn start_query(
             }
         }
     };
-    start_planned(backend, &planned, backend.scratch.view, prepared, params, deadline).await
+    start_planned(backend, &planned, backend.statement.scratch.view, prepared, params, deadline).await
 }
 
 /// Runs a query that the analytics executor has refused on the short executor, and plans a query over its rows.
@@ -353,7 +353,7 @@ pub(crate) async fn collect_rows(
 pub fn finish_query(backend: &mut Backend, running: &RunningQuery) {
     backend.absorb_reads(&running.reads);
     if let Ok(mut changes) = running.set_config.lock() {
-        backend.set_config.borrow_mut().add(changes.drain(..));
+        backend.statement.set_config.borrow_mut().add(changes.drain(..));
     }
 }
 

@@ -190,8 +190,8 @@ pub(crate) async fn run_stages(
     let mut rest = prepared.statement().cloned().ok_or_else(|| SqlError::internal("staged statement is empty"))?;
     let mut waiting = rest.with_items().map(std::mem::take).unwrap_or_default();
     check_statement_triggers(&rest, &waiting)?;
-    if backend.scratch.view.is_none() {
-        backend.scratch.view = Some(backend.with_txn(|_, txn| txn.current_view()));
+    if backend.statement.scratch.view.is_none() {
+        backend.statement.scratch.view = Some(backend.with_txn(|_, txn| txn.current_view()));
     }
     let mut done: Vec<Cte> = Vec::with_capacity(waiting.len());
     while !waiting.is_empty() {
@@ -289,7 +289,7 @@ async fn run_stage(
             modify::collect_write(backend, &plan, &part, params, None, deadline).await?.rows.into()
         }
     };
-    backend.scratch.discard_progress();
+    backend.statement.scratch.discard_progress();
     backend.offloaded.clear();
     backend.retain_side_effects();
     let core = backend.core.clone();
@@ -305,18 +305,18 @@ pub struct SavedStageView(Option<ReadView>, u64);
 
 /// Saves the view of the running staged statement, because the start of another statement discards it.
 pub fn save_stage_view(backend: &mut Backend) -> SavedStageView {
-    SavedStageView(backend.scratch.view.take(), backend.remote_views.own)
+    SavedStageView(backend.statement.scratch.view.take(), backend.remote_views.own)
 }
 
 /// Returns the view of the running statement, which must not have written anything unless it is staged.
 pub fn statement_view(backend: &mut Backend) -> SavedStageView {
     let current = backend.with_txn(|_, txn| txn.current_view());
-    SavedStageView(backend.scratch.view.or(Some(current)), backend.remote_views.own)
+    SavedStageView(backend.statement.scratch.view.or(Some(current)), backend.remote_views.own)
 }
 
 /// Restores the view that [`save_stage_view`] returned.
 pub fn restore_stage_view(backend: &mut Backend, saved: SavedStageView) {
-    (backend.scratch.view, backend.remote_views.own) = (saved.0, saved.1);
+    (backend.statement.scratch.view, backend.remote_views.own) = (saved.0, saved.1);
 }
 
 /// Wraps a fragment of a statement as if it had been bound on its own. It retains the whole statement's text, so it

@@ -72,14 +72,15 @@ impl Completed {
 
 /// Moves a function's notices to the backend, until [`send_deferred_notices`] sends them.
 pub fn defer_notices(backend: &mut Backend, notices: &mut Vec<(Severity, SqlError)>) {
-    backend.deferred_notice_bytes += notices.iter().map(|(_, notice)| footprint::of_notice(notice)).sum::<usize>();
-    backend.deferred_notices.append(notices);
+    backend.statement.deferred_notice_bytes +=
+        notices.iter().map(|(_, notice)| footprint::of_notice(notice)).sum::<usize>();
+    backend.statement.deferred_notices.append(notices);
 }
 
 /// Sends the notices that functions raised during the statement.
 pub fn send_deferred_notices(backend: &mut Backend, client: &mut impl Client) {
-    backend.deferred_notice_bytes = 0;
-    for (severity, notice) in backend.deferred_notices.drain(..) {
+    backend.statement.deferred_notice_bytes = 0;
+    for (severity, notice) in backend.statement.deferred_notices.drain(..) {
         client.notice(severity, &notice);
     }
 }
@@ -89,9 +90,9 @@ impl Backend {
     /// with it. Literals such as `'now'` need it before the transaction has begun.
     #[inline]
     pub fn record_statement_time(&mut self) {
-        self.time_recorded.set(true);
+        self.statement.time_recorded.set(true);
         let now = self.core.now();
-        let began = *self.pipeline_start.get_or_insert(now);
+        let began = *self.transaction.pipeline_start.get_or_insert(now);
         let idle = matches!(self.state, TransactionState::Idle);
         let eval = self.settings.eval_mut();
         eval.statement_start = now;
@@ -103,40 +104,40 @@ impl Backend {
     /// Records the statement timestamp for Execute, unless an unused one from the preceding Parse or Bind is available.
     #[inline]
     pub fn record_execute_time(&mut self) {
-        if !self.time_recorded.take() {
+        if !self.statement.time_recorded.take() {
             self.record_statement_time();
-            self.time_recorded.set(false);
+            self.statement.time_recorded.set(false);
         }
     }
 
     /// Ends a sequence of messages that share a transaction timestamp. The next message records a new one.
     #[inline]
     pub fn end_pipeline(&mut self) {
-        self.pipeline_start = None;
+        self.transaction.pipeline_start = None;
     }
 
     /// Starts a statement in the running transaction.
     pub fn begin_statement(&mut self) -> Result<(), SqlError> {
-        self.scratch.discard_progress();
-        self.scratch.view = self.inherited_view;
+        self.statement.scratch.discard_progress();
+        self.statement.scratch.view = self.statement.frame.inherited_view;
         self.offloaded.clear();
-        self.proof.fresh = false;
+        self.connection.proof.fresh = false;
         self.remote.on_begin_statement(self);
         self.offloaded.calls.begin();
         let core = self.core.clone();
         let active = self.state.active().expect("a transaction was begun");
         active.has_run_statement = true;
         // A failed statement does not return its sequence values, as in PostgreSQL.
-        self.sequences.borrow_mut().keep_allocations();
+        self.connection.sequences.borrow_mut().keep_allocations();
         let holds = self.settings.decoded().holds_snapshot || active.txn.holds_snapshot();
         let begun = core.with_shard(|shard| {
-            if !holds && self.call_depth == 0 {
+            if !holds && self.statement.frame.call_depth == 0 {
                 return shard.begin_statement(&mut active.txn);
             }
             shard.begin_part(&mut active.txn)?;
             // Under READ COMMITTED, each statement of a VOLATILE function takes a new snapshot. Other replica sets keep
             // that of the calling statement.
-            if !holds && self.inherited_view.is_none() && !core.has_remote_tiers() {
+            if !holds && self.statement.frame.inherited_view.is_none() && !core.has_remote_tiers() {
                 shard.see_newest(&mut active.txn);
             }
             Ok(())
@@ -152,37 +153,37 @@ impl Backend {
 
     /// Rolls back the statement so that it can run again.
     pub fn restart_statement(&mut self) -> Result<(), SqlError> {
-        self.scratch.discard_progress();
+        self.statement.scratch.discard_progress();
         self.undo_side_effects();
         self.offloaded.calls.rewind();
         let core = self.core.clone();
         let active = self.state.active().expect("a transaction is running");
         core.with_shard(|shard| shard.restart_statement(&mut active.txn)).map_err(txn_error)?;
-        self.scratch.roll_back_key_changes(&active.txn);
+        self.statement.scratch.roll_back_key_changes(&active.txn);
         Ok(())
     }
 
     /// Makes the sequence allocations and side effects so far survive a restart, because those calls will not be
     /// repeated.
     pub fn retain_side_effects(&self) {
-        self.sequences.borrow_mut().keep_allocations();
-        self.set_config.borrow_mut().retain();
+        self.connection.sequences.borrow_mut().keep_allocations();
+        self.statement.set_config.borrow_mut().retain();
         self.side_effects.retain();
     }
 
     /// Undoes the sequence allocations and side effects since `retain_side_effects`.
     pub fn undo_side_effects(&self) {
-        self.set_config.borrow_mut().undo();
+        self.statement.set_config.borrow_mut().undo();
         self.side_effects.undo();
-        self.sequences.borrow_mut().undo_allocations(&self.core);
+        self.connection.sequences.borrow_mut().undo_allocations(&self.core);
     }
 
     /// Ends a statement: stores sequence positions, reports captured row changes, and applies settings and other
     /// deferred side effects.
     pub async fn end_statement(&mut self, deadline: Option<Instant>, client: &mut impl Client) -> Result<(), Failure> {
-        self.sequences.borrow_mut().keep_allocations();
+        self.connection.sequences.borrow_mut().keep_allocations();
         control::flush_sequences(self)?;
-        if std::mem::take(&mut self.sequences.get_mut().must_revoke) {
+        if std::mem::take(&mut self.connection.sequences.get_mut().must_revoke) {
             drop(Box::pin(crate::lease::revoke_caches(self)).await?);
         }
         if self.settings.decoded().captured_tables.is_some() {
@@ -214,12 +215,12 @@ impl Backend {
 /// Returns whether `end_statement` has work to do. Most statements can skip it.
 #[inline]
 pub fn needs_end_statement(backend: &Backend) -> bool {
-    backend.sequences.borrow().has_allocations()
-        || backend.sequences.borrow().must_revoke
+    backend.connection.sequences.borrow().has_allocations()
+        || backend.connection.sequences.borrow().must_revoke
         || backend.core.sequences.borrow().has_unsaved()
         || backend.settings.decoded().captured_tables.is_some()
         || backend.core.has_remote_tiers() && backend.remote.has_unchecked_changes(backend)
-        || !backend.set_config.borrow().is_empty()
+        || !backend.statement.set_config.borrow().is_empty()
         || !backend.side_effects.is_empty()
 }
 

@@ -86,22 +86,12 @@ impl Backend {
         work: impl FnOnce(&Core, &mut TransactionState, &mut Scratch, &EvalContext<'_>) -> T,
     ) -> T {
         let (modes, shared) = (self.transaction_modes(), self.uncommitted_shared());
-        let Backend {
-            core,
-            state,
-            settings,
-            activity,
-            sequences,
-            set_config,
-            side_effects,
-            scratch,
-            offloaded,
-            memory,
-            ..
-        } = self;
+        let Backend { core, state, settings, activity, side_effects, offloaded, memory, connection, statement, .. } =
+            self;
+        let (sequences, set_config) = (&connection.sequences, &statement.set_config);
         let facts = LazyFacts::new(core, catalog, settings, activity, modes, shared);
         let offload_policy = if can_suspend { OffloadPolicy::Offload(offloaded) } else { OffloadPolicy::Inline };
         let host = SessionHost { core, catalog, facts, sequences, set_config, side_effects, memory, offload_policy };
-        work(core, state, scratch, &EvalContext { settings: &settings.decoded().eval, host: &host })
+        work(core, state, &mut statement.scratch, &EvalContext { settings: &settings.decoded().eval, host: &host })
     }
 }

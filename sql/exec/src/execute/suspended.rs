@@ -94,7 +94,7 @@ pub fn suspend_query(backend: &mut Backend, running: RunningQuery) -> SuspendedQ
 /// Records the changes of a table's primary keys for a cursor.
 #[doc(hidden)]
 pub fn watch_keys(backend: &mut Backend, table: Oid) -> Rc<KeyChanges> {
-    backend.scratch.watch_keys(table)
+    backend.statement.scratch.watch_keys(table)
 }
 
 /// Returns the next row, or `None` at the end.

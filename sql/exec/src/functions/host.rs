@@ -568,8 +568,8 @@ impl Backend {
             core: &self.core,
             catalog: &catalog,
             facts: self.session_facts(&catalog),
-            sequences: &self.sequences,
-            set_config: &self.set_config,
+            sequences: &self.connection.sequences,
+            set_config: &self.statement.set_config,
             side_effects: &self.side_effects,
             memory: &self.memory,
             offload_policy: policy,
@@ -579,7 +579,7 @@ impl Backend {
 
     /// Forgets the values of `currval` and `lastval`, for DISCARD SEQUENCES.
     pub fn discard_sequence_state(&self) {
-        self.sequences.take();
+        self.connection.sequences.take();
     }
 
     /// Returns the session information for catalog functions.

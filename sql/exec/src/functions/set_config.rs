@@ -91,6 +91,6 @@ pub(crate) fn apply_requested(backend: &mut Backend, change: &SettingChange) -> 
         assign::defer_parameter_status(backend, definition.name);
     }
     let notice = backend.settings.no_effect_notice(&change.0);
-    backend.deferred_notices.extend(notice.map(|notice| (Severity::Notice, notice)));
+    backend.statement.deferred_notices.extend(notice.map(|notice| (Severity::Notice, notice)));
     Ok(())
 }

@@ -352,7 +352,7 @@ pub async fn apply_side_effects(
     deadline: Option<Instant>,
     client: &mut impl Client,
 ) -> Result<(), SqlError> {
-    for change in backend.set_config.take().into_all() {
+    for change in backend.statement.set_config.take().into_all() {
         set_config::apply(backend, &change, client)?;
     }
     let Some(requests) = backend.side_effects.take() else { return Ok(()) };
@@ -367,7 +367,7 @@ pub async fn apply_side_effects(
         wait_for_advisory(backend, key, mode, deadline).await?;
         backend.transaction_locks.extend(transaction_level(&[(key, mode)]));
     }
-    requests.notifications.into_iter().for_each(|note| backend.pending_notifications.push(note));
+    requests.notifications.into_iter().for_each(|note| backend.transaction.pending_notifications.push(note));
     for (process, timeout) in requests.terminations {
         wait_for_backend_exit(backend, process, timeout, deadline, client).await?;
     }

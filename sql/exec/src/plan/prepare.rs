@@ -294,7 +294,7 @@ fn settings_fingerprint(backend: &Backend) -> u64 {
         current_user(&backend.settings, &backend.activity).hash(&mut hasher);
     }
     (current_role::privileges_stamp(backend) ^ backend.activity.transition_stamp()).hash(&mut hasher);
-    if let Some(temporary) = &backend.temporary.committed {
+    if let Some(temporary) = &backend.connection.temporary.committed {
         temporary.stamp.hash(&mut hasher);
     }
     hasher.finish()

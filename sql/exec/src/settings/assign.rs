@@ -45,7 +45,7 @@ pub fn set_role(
         }
     }
     set_parameter(backend, name, wanted, local, client)?;
-    backend.role_changed = true;
+    backend.connection.role_changed = true;
     if name != "role" {
         set_parameter(backend, "role", None, local, client)?;
     }
@@ -112,7 +112,7 @@ pub fn report_parameter(backend: &Backend, name: &str, value: &str, client: &mut
 
 /// Schedules a ParameterStatus message for a setting that a function has changed. It is sent before ReadyForQuery.
 pub fn defer_parameter_status(backend: &mut Backend, name: &'static str) {
-    if !backend.unreported_settings.contains(&name) {
-        backend.unreported_settings.push(name);
+    if !backend.connection.unreported_settings.contains(&name) {
+        backend.connection.unreported_settings.push(name);
     }
 }

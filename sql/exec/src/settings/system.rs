@@ -124,7 +124,7 @@ impl Backend {
         if !self.cancel.needs_reload() {
             return Ok(());
         }
-        if self.offloaded_activity.is_some() {
+        if self.connection.offloaded_activity.is_some() {
             return Err(if self.repeats_failures() { retry_on_primary_error() } else { move_request() });
         }
         self.cancel.clear_reload();

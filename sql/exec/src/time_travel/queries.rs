@@ -53,7 +53,7 @@ pub(crate) struct StatementHistory<'a> {
 impl<'a> StatementHistory<'a> {
     pub(crate) fn new(backend: &'a Backend, statement: &ParsedStatement) -> Self {
         let is_this = |running: &&PastQueries| backend.call_depth() == 0 && *running.text == *statement.text();
-        Self { backend, running: backend.past_queries.as_deref().filter(is_this) }
+        Self { backend, running: backend.statement.past_queries.as_deref().filter(is_this) }
     }
 }
 
@@ -101,9 +101,9 @@ pub(super) async fn run(
     backend.ensure_transaction(None)?;
     let (text, by_clause) = (statement.text().into(), RefCell::default());
     let queries = Rc::new(PastQueries { text, params: params.to_vec(), by_clause });
-    let outer = backend.past_queries.replace(queries.clone());
+    let outer = backend.statement.past_queries.replace(queries.clone());
     let done = run_queries(backend, statement, described, &queries, options, client).await;
-    backend.past_queries = outer;
+    backend.statement.past_queries = outer;
     statements::send_deferred_notices(backend, client);
     done
 }
@@ -205,7 +205,7 @@ fn begin_query(backend: &mut Backend, query: &Prepared) -> Result<(), SqlError> 
 
 /// Ends the past transaction and continues the session's own.
 fn return_to_present(backend: &mut Backend, outer: TransactionState) {
-    backend.scratch.discard_progress();
+    backend.statement.scratch.discard_progress();
     if let Some(past) = std::mem::replace(&mut backend.state, outer).take() {
         // It has written nothing, so a failure changes nothing.
         let _ = backend.core.with_shard(|shard| shard.commit(past.txn));

@@ -98,7 +98,7 @@ impl Backend {
     /// Records the start time and the id of the session's new transaction.
     #[inline]
     pub(crate) fn register_transaction(&mut self, id: cairn_txn::TxnId) {
-        let began = self.pipeline_start;
+        let began = self.transaction.pipeline_start;
         let eval = self.settings.eval_mut();
         eval.transaction_start = began.unwrap_or(eval.statement_start);
         self.activity.transaction_began.set(eval.transaction_start);
@@ -220,7 +220,7 @@ pub fn rollback_block(backend: &mut Backend, chain: bool, client: &mut impl Clie
         TransactionState::Block(active) | TransactionState::Failed(Some(active)) => Some(active.characteristics()),
         TransactionState::Failed(None) => {
             let (isolation, access) = (backend.settings.decoded().isolation, Access::ReadWrite);
-            backend.failed_block.or(Some(Characteristics { isolation, access, deferrable: false }))
+            backend.transaction.failed_block.or(Some(Characteristics { isolation, access, deferrable: false }))
         }
         TransactionState::Idle | TransactionState::Implicit(_) => {
             if chain {
@@ -302,8 +302,8 @@ pub async fn commit_local(backend: &mut Backend, client: &mut impl Client) -> Re
         abort_transaction(backend, client);
         return Err(failure.into());
     }
-    if !backend.pending_notifications.is_empty() {
-        let room = backend.core.notifications.borrow().check_capacity(&backend.pending_notifications);
+    if !backend.transaction.pending_notifications.is_empty() {
+        let room = backend.core.notifications.borrow().check_capacity(&backend.transaction.pending_notifications);
         if let Err(error) = room {
             abort_transaction(backend, client);
             return Err(error);
@@ -337,12 +337,12 @@ pub async fn commit_local(backend: &mut Backend, client: &mut impl Client) -> Re
             publish_catalog(backend, catalog, commit);
         }
         if let Some(objects) = temporary {
-            backend.temporary.committed = objects;
+            backend.connection.temporary.committed = objects;
         }
         backend.core.apply_sequence_changes(&backend.catalog(), &sequences);
     }
-    let pending =
-        (!backend.pending_notifications.is_empty()).then(|| std::mem::take(&mut backend.pending_notifications));
+    let pending = (!backend.transaction.pending_notifications.is_empty())
+        .then(|| std::mem::take(&mut backend.transaction.pending_notifications));
     clean_up_transaction(backend, result.is_ok(), client);
     backend.core.release_locks(id).await;
     let commit = match result {
@@ -367,7 +367,7 @@ pub async fn commit_local(backend: &mut Backend, client: &mut impl Client) -> Re
         if timestamps::has_commit_wait(&backend.core) {
             Box::pin(timestamps::commit_wait(&backend.core, commit.at)).await;
         }
-        backend.proof = LeadershipProof { commits: backend.proof.commits + 1, fresh: true };
+        backend.connection.proof = LeadershipProof { commits: backend.connection.proof.commits + 1, fresh: true };
     }
     Ok(())
 }
@@ -420,8 +420,8 @@ pub fn clean_up_transaction(backend: &mut Backend, committed: bool, client: &mut
 /// Discards pending notifications and releases transaction-level advisory locks and a coordinator's table locks.
 fn release_transaction_resources(backend: &mut Backend) {
     table_locks::release(backend);
-    if !backend.pending_notifications.is_empty() {
-        backend.pending_notifications = PendingNotifications::default();
+    if !backend.transaction.pending_notifications.is_empty() {
+        backend.transaction.pending_notifications = PendingNotifications::default();
     }
     if !backend.transaction_locks.is_empty() {
         side_effects::release_transaction_locks(backend, 0);
@@ -477,7 +477,7 @@ pub fn abort_transaction(backend: &mut Backend, client: &mut impl Client) {
 impl Backend {
     /// Fails the transaction after a statement's error. Must be called for every error that is sent to the client.
     pub fn statement_failed(&mut self) {
-        self.set_config.take();
+        self.statement.set_config.take();
         self.side_effects.discard();
         let is_recoverable = match &self.state {
             TransactionState::Block(active) | TransactionState::Failed(Some(active)) => !active.savepoints.is_empty(),
@@ -491,7 +491,7 @@ impl Backend {
         match std::mem::take(&mut self.state) {
             TransactionState::Block(active) if active.savepoints.is_empty() => {
                 // No savepoint can recover the transaction, so release its locks now.
-                self.failed_block = active.chained.then(|| active.characteristics());
+                self.transaction.failed_block = active.chained.then(|| active.characteristics());
                 self.core.with_shard(|shard| shard.abort(active.txn));
                 self.count_rollback();
                 side_effects::release_transaction_locks(self, 0);
@@ -502,7 +502,7 @@ impl Backend {
                 self.core.with_shard(|shard| shard.abort(active.txn));
                 self.count_rollback();
                 let restored = self.settings.end_transaction(false);
-                self.unreported_settings.extend(restored.into_iter().map(|(name, _)| name));
+                self.connection.unreported_settings.extend(restored.into_iter().map(|(name, _)| name));
                 release_transaction_resources(self);
                 self.dispatcher.close_transaction_cursors(self, false);
                 self.dispatcher.close_transaction_portals(self);

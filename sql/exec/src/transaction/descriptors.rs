@@ -88,10 +88,10 @@ impl Descriptors {
 /// Returns the running transaction's descriptors.
 pub fn large_object_descriptors(backend: &mut Backend) -> &mut Descriptors {
     let txn = backend.state.active_ref().map_or(TxnId::default(), |active| active.txn.id());
-    if backend.large_objects.txn != txn {
-        backend.large_objects = Descriptors { txn, open: Vec::new() };
+    if backend.transaction.large_objects.txn != txn {
+        backend.transaction.large_objects = Descriptors { txn, open: Vec::new() };
     }
-    &mut backend.large_objects
+    &mut backend.transaction.large_objects
 }
 
 /// Opens a large object at its beginning.

@@ -20,6 +20,7 @@ use crate::core::Core;
 use crate::core::activity::Origin;
 use crate::core::reader::{OffloadedActivity, retry_on_primary_error};
 use crate::failure::Failure;
+use crate::scopes::ConnectionScope;
 use crate::settings::Settings;
 use crate::transaction::control;
 use crate::transaction::state::{ActiveTransaction, Characteristics, TransactionState};
@@ -108,25 +109,30 @@ impl BackendImage {
 pub fn can_leave_catalog_shard(backend: &Backend) -> bool {
     #[rustfmt::skip]
     let Backend {
-        core, process, settings, state, audit, side_effects, set_config, unreported_settings, role_changed,
-        notification_signal, temporary,
+        core, process, settings, state, audit, side_effects, connection, statement,
         // These move with the session.
-        database: _, activity: _, cancel: _, memory: _, pipeline_start: _, session_state: _, sequences: _,
+        database: _, activity: _, cancel: _, memory: _, session_state: _,
         // Only statements that are handed over use these.
-        last_commit: _, files_denied: _, plugin_state: _, routine_cache: _, remote_state: _,
-        // These are empty before a transaction's first statement.
-        transaction_locks: _, pending_notifications: _, large_objects: _, failed_block: _, inherited_view: _,
-        remote_views: _, remote_routines: _, past_queries: _, suspended_executions: _, offloaded: _, call_depth: _,
-        deferred_notices: _, deferred_notice_bytes: _, outer_deadline: _, binds_as_owner: _, expiring_table: _,
+        last_commit: _, plugin_state: _, routine_cache: _, remote_state: _,
+        // These are empty before a transaction's first statement, except for its timestamp, which moves.
+        transaction: _, transaction_locks: _, remote_views: _, remote_routines: _, offloaded: _, binds_as_owner: _,
+        expiring_table: _,
         // Each core has its own.
-        statistics: _, time_recorded: _, scratch: _, output: _, proof: _, consecutive_reads: _, privileges_stamp: _,
-        dispatcher: _, remote: _, offloaded_activity: _, mobility: _, table_locks: _, clock_answer: _,
+        statistics: _, consecutive_reads: _, dispatcher: _, remote: _, mobility: _,
     } = backend;
+    #[rustfmt::skip]
+    let ConnectionScope {
+        unreported_settings, role_changed, notification_signal, temporary,
+        // The first moves with the session, and only statements that are handed over use the second.
+        sequences: _, files_denied: _,
+        // Each core has its own.
+        output: _, proof: _, privileges_stamp: _, offloaded_activity: _, clock_answer: _,
+    } = connection;
     let is_audited = (settings.decoded().audit_level != AuditLevel::Off || audit.needs_outcome) && !audit.is_delegate;
     let has_messages = !unreported_settings.is_empty() || *role_changed || notification_signal.is_some();
     !(is_audited || has_messages || temporary.committed.is_some() || core.advisory.is_holder(*process))
         && side_effects.is_empty()
-        && set_config.borrow().is_empty()
+        && statement.set_config.borrow().is_empty()
         && state.active_ref().is_none_or(|active| !active.has_run_statement)
 }
 
@@ -147,7 +153,7 @@ enum ImageState {
 impl TransactionImage {
     /// Takes the transaction out of a backend that is about to move.
     pub fn take(backend: &mut Backend) -> Self {
-        let (pipeline_start, is_block) = (backend.pipeline_start.take(), backend.in_block());
+        let (pipeline_start, is_block) = (backend.transaction.pipeline_start.take(), backend.in_block());
         let Some(active) = backend.state.take() else {
             return Self { pipeline_start, state: if is_block { ImageState::Failed } else { ImageState::Idle } };
         };
@@ -170,8 +176,8 @@ impl TransactionImage {
 
     /// Continues the transaction in an idle backend.
     pub fn restore(self, backend: &mut Backend) -> Result<(), SqlError> {
-        (backend.pipeline_start, backend.failed_block) = (self.pipeline_start, None);
-        backend.time_recorded.set(false);
+        (backend.transaction.pipeline_start, backend.transaction.failed_block) = (self.pipeline_start, None);
+        backend.statement.time_recorded.set(false);
         backend.state = match self.state {
             ImageState::Idle => TransactionState::Idle,
             ImageState::Failed => TransactionState::Failed(None),
@@ -232,7 +238,7 @@ pub fn begin_statement_on_coordinator(backend: &mut Backend, participant: &mut B
     }
     let (own, eval) = (&backend.settings.decoded().eval, participant.settings.eval_mut());
     (eval.statement_start, eval.transaction_start) = (own.statement_start, own.transaction_start);
-    participant.pipeline_start = Some(own.transaction_start);
+    participant.transaction.pipeline_start = Some(own.transaction_start);
 }
 
 /// Ends the transaction on a coordinator, after its participant has committed or aborted.

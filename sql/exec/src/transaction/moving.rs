@@ -31,9 +31,9 @@ impl SessionVariables {
     pub fn take(backend: &mut Backend) -> Self {
         Self {
             settings: backend.settings.clone(),
-            unreported_settings: backend.unreported_settings.drain(..).map(str::to_owned).collect(),
-            role_changed: std::mem::take(&mut backend.role_changed),
-            sequences: backend.sequences.get_mut().take_values(),
+            unreported_settings: backend.connection.unreported_settings.drain(..).map(str::to_owned).collect(),
+            role_changed: std::mem::take(&mut backend.connection.role_changed),
+            sequences: backend.connection.sequences.get_mut().take_values(),
             newest_view: backend.remote_views.newest,
         }
     }
@@ -43,10 +43,12 @@ impl SessionVariables {
         let Self { settings, unreported_settings, role_changed, sequences, newest_view } = self;
         let application = settings.explicit_value("application_name").unwrap_or_default();
         application.clone_into(&mut backend.activity.application.borrow_mut());
-        (backend.settings, backend.role_changed, backend.remote_views.newest) = (settings, role_changed, newest_view);
+        (backend.settings, backend.connection.role_changed, backend.remote_views.newest) =
+            (settings, role_changed, newest_view);
         backend.settings.eval_mut().statement_start = backend.core.now();
-        backend.unreported_settings = unreported_settings.iter().filter_map(|it| Some(definition(it)?.name)).collect();
-        backend.sequences.get_mut().restore_values(sequences);
+        backend.connection.unreported_settings =
+            unreported_settings.iter().filter_map(|it| Some(definition(it)?.name)).collect();
+        backend.connection.sequences.get_mut().restore_values(sequences);
     }
 }
 
@@ -111,7 +113,7 @@ impl MovingTransaction {
                 active.access = Access::ReadWrite;
             }
         }
-        let (is_failed, failed_block) = (backend.is_failed(), backend.failed_block);
+        let (is_failed, failed_block) = (backend.is_failed(), backend.transaction.failed_block);
         let needs_audit_outcome = std::mem::take(&mut backend.audit.needs_outcome);
         let transaction = TransactionImage::take(backend);
         Self { transaction, modes, savepoints, chained, is_failed, failed_block, needs_audit_outcome }
@@ -133,7 +135,7 @@ impl MovingTransaction {
             error.fields_mut().fatal = true;
             error
         })?;
-        (backend.failed_block, backend.audit.needs_outcome) = (self.failed_block, self.needs_audit_outcome);
+        (backend.transaction.failed_block, backend.audit.needs_outcome) = (self.failed_block, self.needs_audit_outcome);
         resume(backend)?;
         for SavepointImage { name, modes, settings, remote_checks, constraints } in self.savepoints {
             if let Some(active) = backend.state.active() {

@@ -248,15 +248,16 @@ impl NotificationQueue {
 
 /// Applies the committed transaction's actions. Its notifications are delivered when `index` is durable.
 pub(crate) fn commit_notifications(backend: &mut Backend, pending: PendingNotifications, index: LogIndex) {
-    let signal = backend.notification_signal.take().unwrap_or_default();
+    let signal = backend.connection.notification_signal.take().unwrap_or_default();
     let mut queue = backend.core.notifications.borrow_mut();
     queue.commit(backend.process, backend.database.oid, &signal, pending, index);
-    backend.notification_signal = queue.listens(backend.process).then_some(signal);
+    backend.connection.notification_signal = queue.listens(backend.process).then_some(signal);
 }
 
 /// Returns the channels that this session listens on.
 pub(crate) fn listening_channels(backend: &Backend) -> Vec<String> {
     backend
+        .connection
         .notification_signal
         .as_ref()
         .map_or_else(Vec::new, |_| backend.core.notifications.borrow().channels(backend.process))
@@ -265,7 +266,7 @@ pub(crate) fn listening_channels(backend: &Backend) -> Vec<String> {
 /// Executes LISTEN or UNLISTEN.
 pub fn queue_listen_action(backend: &mut Backend, change: ListenAction) -> Result<(), SqlError> {
     backend.ensure_transaction(None)?;
-    backend.pending_notifications.changes.push(change);
+    backend.transaction.pending_notifications.changes.push(change);
     Ok(())
 }
 
@@ -273,7 +274,7 @@ pub fn queue_listen_action(backend: &mut Backend, change: ListenAction) -> Resul
 pub fn queue_notification(backend: &mut Backend, channel: &str, payload: &str) -> Result<(), SqlError> {
     check_notification(channel, payload)?;
     backend.ensure_transaction(None)?;
-    backend.pending_notifications.push(Notification {
+    backend.transaction.pending_notifications.push(Notification {
         process: backend.process,
         channel: channel.to_owned(),
         payload: payload.to_owned(),

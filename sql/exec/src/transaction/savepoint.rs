@@ -15,7 +15,7 @@ use crate::transaction::state::{self, ActiveTransaction, Savepoint, TransactionS
 /// Executes SAVEPOINT.
 pub fn define_savepoint(backend: &mut Backend, name: String) -> Result<(), SqlError> {
     let (settings, pending, locks) =
-        (backend.settings.mark(), backend.pending_notifications.mark(), backend.transaction_locks.len());
+        (backend.settings.mark(), backend.transaction.pending_notifications.mark(), backend.transaction_locks.len());
     let (core, (due, constraints)) = (backend.core.clone(), backend.remote.savepoint_mark(backend));
     let active = require_block(backend, "SAVEPOINT")?;
     let id = core.with_shard(|shard| shard.savepoint(&mut active.txn));
@@ -48,7 +48,7 @@ pub fn release_savepoint(backend: &mut Backend, name: &str) -> Result<(), SqlErr
     active.savepoints.truncate(at);
     let released = core.with_shard(|shard| shard.release(&mut active.txn, id)).map_err(txn_error);
     backend.dispatcher.release_cursors(backend, at);
-    backend.large_objects.release(at);
+    backend.transaction.large_objects.release(at);
     released
 }
 
@@ -81,15 +81,15 @@ pub fn rollback_to_savepoint(backend: &mut Backend, name: &str, client: &mut imp
     let (pending, locks) = (savepoint.notifications, savepoint.locks);
     backend.remote.on_rollback_to(backend, at, savepoint);
     let result = backend.core.with_shard(|shard| shard.rollback_to(&mut active.txn, id)).map_err(txn_error);
-    backend.scratch.roll_back_key_changes(&active.txn);
+    backend.statement.scratch.roll_back_key_changes(&active.txn);
     active.numbered_views.retain(|(_, view)| active.txn.has_writes_of(view));
     (active.catalog, active.temporary) = (catalog, temporary);
     active.deferrals = active.savepoints[at].deferrals.clone();
     active.deferred_triggers.rollback_to(active.savepoints[at].deferred_triggers);
     backend.state = TransactionState::Block(active);
-    backend.large_objects.roll_back(at);
+    backend.transaction.large_objects.roll_back(at);
     backend.dispatcher.roll_back_cursors(backend, at);
-    backend.pending_notifications.rollback_to(pending);
+    backend.transaction.pending_notifications.rollback_to(pending);
     side_effects::release_transaction_locks(backend, locks);
     for (name, value) in backend.settings.rollback_to(settings) {
         assign::report_parameter(backend, name, &value, client);

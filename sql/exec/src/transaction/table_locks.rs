@@ -108,9 +108,9 @@ pub(crate) fn is_distributed(catalog: &Catalog, table: Oid) -> bool {
 
 fn list(backend: &mut Backend, tables: impl Iterator<Item = (Oid, bool)>) -> Result<(), SqlError> {
     let Some(cache) = backend.core.catalog_cache() else { return Ok(()) };
-    let mut locks = backend.table_locks.take().unwrap_or_else(|| SessionLocks::register(backend, cache));
+    let mut locks = backend.transaction.table_locks.take().unwrap_or_else(|| SessionLocks::register(backend, cache));
     let added = locks.add(backend, tables);
-    backend.table_locks = Some(locks);
+    backend.transaction.table_locks = Some(locks);
     added
 }
 
@@ -134,7 +134,7 @@ pub(crate) fn lock_table(backend: &mut Backend, table: Oid, mode: LockMode) -> R
 /// Releases the locks at the end of a transaction.
 #[inline]
 pub fn release(backend: &mut Backend) {
-    if let Some(locks) = &mut backend.table_locks {
+    if let Some(locks) = &mut backend.transaction.table_locks {
         locks.release();
     }
 }
@@ -165,7 +165,9 @@ pub fn fence_version(backend: &Backend) -> Result<Option<u64>, SqlError> {
         return Ok(backend.core.grantor.leased_version());
     };
     let version = cache.version.load(Ordering::SeqCst);
-    match cache.has_lease(&*backend.core.clock) && !backend.table_locks.as_ref().is_some_and(SessionLocks::has_lapsed) {
+    match cache.has_lease(&*backend.core.clock)
+        && !backend.transaction.table_locks.as_ref().is_some_and(SessionLocks::has_lapsed)
+    {
         true => Ok(Some(version)),
         false => Err(outdated_catalog_error()),
     }
@@ -177,7 +179,7 @@ pub struct MovingLocks(Option<SessionLocks>);
 
 /// Takes the locks out of a backend that is about to move.
 pub fn take(backend: &mut Backend) -> MovingLocks {
-    MovingLocks(backend.table_locks.take_if(|locks| locks.lapses.is_some()))
+    MovingLocks(backend.transaction.table_locks.take_if(|locks| locks.lapses.is_some()))
 }
 
 impl MovingLocks {
@@ -195,7 +197,7 @@ impl MovingLocks {
             return self.list().restore(backend);
         }
         if self.0.is_some() && backend.state.active_ref().is_some() {
-            backend.table_locks = self.0;
+            backend.transaction.table_locks = self.0;
         }
         Ok(())
     }

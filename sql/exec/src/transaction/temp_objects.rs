@@ -59,7 +59,7 @@ impl Backend {
     #[inline]
     pub fn temporary_objects(&self) -> Option<&Arc<Temporary>> {
         let changed = self.state.active_ref().and_then(|active| active.temporary.as_ref());
-        changed.unwrap_or(&self.temporary.committed).as_ref()
+        changed.unwrap_or(&self.connection.temporary.committed).as_ref()
     }
 
     /// Returns the catalog for the next statement, including the session's temporary objects. It is the transaction's
@@ -74,7 +74,7 @@ impl Backend {
         };
         match self.temporary_objects() {
             None => base,
-            Some(objects) => self.temporary.merge(base, objects),
+            Some(objects) => self.connection.temporary.merge(base, objects),
         }
     }
 
@@ -86,7 +86,7 @@ impl Backend {
 
 /// The version of the catalog that statements outside a transaction with DDL see.
 pub(crate) fn shared_version(backend: &Backend) -> u64 {
-    match &backend.temporary.committed {
+    match &backend.connection.temporary.committed {
         None => backend.database.version() ^ prepare::binding_stamp(backend),
         Some(_) => prepare::binding_version(backend, &backend.catalog()),
     }
@@ -94,7 +94,7 @@ pub(crate) fn shared_version(backend: &Backend) -> u64 {
 
 /// Drops all temporary objects in a separate transaction.
 pub fn drop_temporary_objects(backend: &mut Backend) -> Result<(), SqlError> {
-    let Some(objects) = backend.temporary.committed.take() else { return Ok(()) };
+    let Some(objects) = backend.connection.temporary.committed.take() else { return Ok(()) };
     let core = backend.core.clone();
     core.with_shard(|shard| {
         let mut txn = shard.begin(Isolation::ReadCommitted, Access::ReadWrite)?;

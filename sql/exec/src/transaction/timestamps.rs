@@ -115,17 +115,20 @@ pub async fn commit_wait(core: &Core, at: Timestamp) {
 
 /// Makes a participant report its clock and `answer` before its next ReadyForQuery.
 pub fn report_clock(backend: &mut Backend, answer: &str) {
-    backend.clock_answer.push_str(answer);
-    if !backend.unreported_settings.contains(&CLOCK_PARAMETER) {
-        backend.unreported_settings.push(CLOCK_PARAMETER);
+    backend.connection.clock_answer.push_str(answer);
+    if !backend.connection.unreported_settings.contains(&CLOCK_PARAMETER) {
+        backend.connection.unreported_settings.push(CLOCK_PARAMETER);
     }
 }
 
 /// Returns the ParameterStatus that [`report_clock`] has asked for.
 pub(crate) fn take_clock_report(backend: &mut Backend) -> Option<(&'static str, String)> {
-    let at = backend.unreported_settings.iter().position(|name| *name == CLOCK_PARAMETER)?;
-    let answer = std::mem::take(&mut backend.clock_answer);
-    Some((backend.unreported_settings.remove(at), format!("{} {answer}", backend.core.shared_clock().now().0)))
+    let at = backend.connection.unreported_settings.iter().position(|name| *name == CLOCK_PARAMETER)?;
+    let answer = std::mem::take(&mut backend.connection.clock_answer);
+    Some((
+        backend.connection.unreported_settings.remove(at),
+        format!("{} {answer}", backend.core.shared_clock().now().0),
+    ))
 }
 
 /// Waits briefly for the decisions of the parts that are prepared now, so that the clock passes their commits. Returns

@@ -406,7 +406,7 @@ async fn retry_blocked_part(
 /// Fails with 0A000 if the transaction has state that cannot be prepared. `is_distributed` marks a distributed
 /// transaction, which Cairn resolves promptly.
 pub fn check_preparable(backend: &mut Backend, is_distributed: bool) -> Result<(), SqlError> {
-    if !backend.pending_notifications.is_empty() {
+    if !backend.transaction.pending_notifications.is_empty() {
         return Err(cannot_prepare_error("has executed LISTEN, UNLISTEN, or NOTIFY"));
     }
     if backend.dispatcher.has_new_holdable_cursor(backend) {
