@@ -47,19 +47,19 @@ pub async fn lock_ddl_tables(
     }
 }
 
-/// Runs a change that may reach tables which the statement has not locked, as `DROP FUNCTION ... CASCADE` does.
+/// Runs changes that may reach tables which the statement has not locked, as `DROP FUNCTION ... CASCADE` does.
 ///
-/// Writing a table's definition waits only for its users on the catalog shard. If the table is distributed, the change
-/// is therefore undone, and repeated under a lock that all coordinators know of.
+/// Writing a table's definition waits only for its users on the catalog shard. If the table is distributed, the changes
+/// are therefore undone, and repeated under a lock that all coordinators know of.
 pub(super) async fn change_with_dependent_tables(
     backend: &mut Backend,
     deadline: Option<Instant>,
     client: &mut impl Client,
     temporary: bool,
-    change: impl Fn(&mut DdlContext<'_>) -> DdlResult,
+    changes: &[impl Fn(&mut DdlContext<'_>) -> DdlResult],
 ) -> Result<String, Failure> {
     if temporary || !backend.core.has_remote_tiers() {
-        return apply::change_catalog(backend, deadline, client, temporary, &[change]).await;
+        return apply::change_catalog(backend, deadline, client, temporary, changes).await;
     }
     let (catalog, objects) = (backend.database.catalog(), backend.database.catalog_spaces.objects);
     let is_locked = |shard: &Shard, txn: &Txn, table: Oid| {
@@ -71,8 +71,10 @@ pub(super) async fn change_with_dependent_tables(
     loop {
         backend.with_txn(|shard, txn| unlocked.retain(|table| !is_locked(shard, txn, *table)));
         let (mark, reached) = (backend.with_txn(|shard, txn| shard.lock_mark(txn)), Cell::new(Vec::<Oid>::new()));
-        let checked = |context: &mut DdlContext<'_>| -> DdlResult {
-            let tag = change(context)?;
+        let run_and_check = |position: usize, context: &mut DdlContext<'_>| -> DdlResult {
+            let tag = changes[position](context)?;
+            // The stored expressions of other tables may name what has changed.
+            context.update_definitions()?;
             let (shard, txn) = (&*context.edit.shard, &*context.edit.txn);
             let written: Vec<Oid> = unlocked.iter().copied().filter(|table| is_locked(shard, txn, *table)).collect();
             if written.is_empty() {
@@ -81,7 +83,10 @@ pub(super) async fn change_with_dependent_tables(
             reached.set(written);
             Err(SqlError::internal("the change must be repeated with more table locks").into())
         };
-        let done = apply::change_catalog(backend, deadline, client, false, &[checked]).await;
+        let checked: Vec<_> = (0..changes.len())
+            .map(|position| move |context: &mut DdlContext<'_>| run_and_check(position, context))
+            .collect();
+        let done = apply::change_catalog(backend, deadline, client, false, &checked).await;
         let tables = reached.take();
         if tables.is_empty() {
             return done;

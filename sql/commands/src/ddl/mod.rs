@@ -259,14 +259,14 @@ pub(crate) async fn run_local_ddl(
                 }
             };
             let changes: Vec<_> = actions.iter().map(change).collect();
-            apply::change_catalog(backend, deadline, client, temporary, &changes).await?;
+            Box::pin(lock_order::change_with_dependent_tables(backend, deadline, client, temporary, &changes)).await?;
             (*tag).to_owned()
         }
         _ => {
             let change = |context: &mut DdlContext<'_>| -> DdlResult {
                 checks::without_recursive_type(context.run(ddl)?, context.catalog(), ddl)
             };
-            Box::pin(lock_order::change_with_dependent_tables(backend, deadline, client, temporary, change)).await?
+            Box::pin(lock_order::change_with_dependent_tables(backend, deadline, client, temporary, &[change])).await?
         }
     };
     if let Ddl::Grant(change) = ddl {

@@ -10,7 +10,7 @@ use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::execute::stages;
-use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::failure::{Failure, txn_error};
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_types::functions::record;
 use cairn_sql_types::kernel::Volatility;
@@ -52,6 +52,9 @@ pub(super) async fn evaluate_defaults(
                 stages::run_distributed_query(backend, query, prepared, &[], deadline).await?
             }
         };
+        // The catalog change may restart, which must not undo what the default's statements have written.
+        backend.retain_side_effects();
+        backend.with_txn(|shard, txn| shard.begin_part(txn)).map_err(txn_error)?;
         let mut values: Vec<Datum> = rows.into_iter().flatten().collect();
         column.default_expr = Some(match is_volatile {
             false => Expr::Const(values.pop().unwrap_or(Datum::Null), ty),

@@ -42,6 +42,26 @@ fn ddl_waits_for_a_local_block() {
 }
 
 #[test]
+fn alter_table_waits_for_the_users_of_dependent_tables() {
+    let mut shop = Shop::start(2);
+    shop.admin.ok("create function keep() returns trigger language plpgsql as 'begin return old; end';
+        create trigger keep before delete on account for each row when ((null::note).body = '') execute function keep();
+        alter table account alter n set default nextval('note_id_seq');
+        insert into note default values; create table calls (n int);
+        create function logged() returns int language sql as 'insert into calls values (1) returning n'");
+    for ddl in ["alter table note rename body to words", "alter table note add a int default logged(), drop id cascade"]
+    {
+        let mut client = shop.local_block(&deposit(1));
+        let mut owner = shop.server.connect();
+        owner.ask(ddl);
+        assert_blocked_by(&mut shop, &owner, &client);
+        client.ok(&format!("{}; commit", deposit(1)));
+        assert_eq!(owner.outcome(), "ok", "{ddl}");
+    }
+    assert_eq!(shop.admin.ok("select a, n from note, calls").text(), "1,1");
+}
+
+#[test]
 fn a_local_block_holds_its_locks_before_and_after_a_handover() {
     let mut shop = Shop::start(2);
     for step in ["", "select from note"] {
