@@ -333,6 +333,9 @@ impl<'a> Driver<'a> {
             (true, 0, true) => control::commit_block(backend, chain, &mut *self.frame).await?,
             (true, 0, false) => control::rollback_block(backend, chain, &mut *self.frame)?,
         };
+        if !commit {
+            backend.remote.roll_back_participants(backend).await?;
+        }
         backend.ensure_transaction(None)?;
         control::enter_implicit_block(backend);
         let now = backend.core.now();

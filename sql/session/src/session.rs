@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::rc::Rc;
 
+use cairn_sql_distributed::participant::savepoints;
 use cairn_sql_exec::backend::{Backend, ConnectInfo, LeadershipProof};
 use cairn_sql_exec::client::Severity;
 use cairn_sql_exec::quota;
@@ -142,6 +143,12 @@ impl Session {
     #[inline]
     pub fn statement_failed(&mut self) {
         self.backend.statement_failed()
+    }
+
+    /// Waits briefly until other shards have released the row locks of a transaction that an error has aborted.
+    #[doc(hidden)]
+    pub async fn wait_for_rollbacks(&mut self) {
+        savepoints::wait_for_rollbacks(&mut self.backend.remote_state).await;
     }
 
     /// Counts an error that is sent to the client. A reader core counts none, because the primary core repeats the

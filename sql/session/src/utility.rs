@@ -65,12 +65,21 @@ pub(crate) async fn run_utility(
             return Box::pin(run_time_travel(backend, command, &prepared, params, options, client)).await;
         }
         Utility::Commit { chain } => {
-            if backend.is_failed() {
+            let is_failed = backend.is_failed();
+            if is_failed {
                 moving::check_commit(backend, client)?;
             }
-            control::commit_block(backend, *chain, client).await?
+            let tag = control::commit_block(backend, *chain, client).await?;
+            if is_failed {
+                savepoints::wait_for_rollbacks(&mut backend.remote_state).await;
+            }
+            tag
         }
-        Utility::Rollback { chain } => control::rollback_block(backend, *chain, client)?,
+        Utility::Rollback { chain } => {
+            let tag = control::rollback_block(backend, *chain, client)?;
+            savepoints::wait_for_rollbacks(&mut backend.remote_state).await;
+            tag
+        }
         Utility::Do(block) => {
             let may_commit = !options.is_one_of_several() && backend.call_depth() == 0;
             let outer = std::mem::replace(&mut backend.audit.is_in_procedure, true);

@@ -547,7 +547,9 @@ impl Connection {
         } else if let Err(Failure::Sql(error)) = &outcome {
             self.session.audit_error(FailedMessage::Text(text), error);
         }
-        self.report_outcome(outcome)?;
+        if let Err(failure) = outcome {
+            self.report_failure(failure).await?;
+        }
         self.ready();
         if self.buffered.is_full() {
             self.flush_within_timeout().await?;
@@ -569,7 +571,10 @@ impl Connection {
                 self.session.audit_error(FailedMessage::Execute(portal), error);
             }
         }
-        self.report_outcome(outcome)
+        match outcome {
+            Ok(()) => Ok(()),
+            Err(failure) => self.report_failure(failure).await,
+        }
     }
 
     async fn long(&mut self, message: Vec<u8>) -> Result<(), ConnectionError> {
@@ -621,11 +626,20 @@ impl Connection {
             self.interrupted = Some(Action::Sync);
             return Ok(());
         }
-        self.report_outcome(outcome)?;
+        if let Err(failure) = outcome {
+            self.report_failure(failure).await?;
+        }
         self.ready();
         if self.buffered.is_full() {
             self.flush_within_timeout().await?;
         }
+        Ok(())
+    }
+
+    /// Reports a statement's failure. If that aborts the transaction, its locks are free before the client learns of it.
+    async fn report_failure(&mut self, failure: Failure) -> Result<(), ConnectionError> {
+        self.report_outcome(Err(failure))?;
+        self.session.wait_for_rollbacks().await;
         Ok(())
     }
 

@@ -17,6 +17,7 @@ use cairn_sql_exec::core::replica_sets::RemovalFlag;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Access, SnapshotPin, Timestamp};
+use tokio::task::JoinHandle;
 
 use crate::constraints::capture::ChangeCapture;
 use crate::constraints::cross_shard::{self, ChangeReport, CrossShardConstraints};
@@ -41,6 +42,8 @@ const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Default)]
 pub(crate) struct DistributedState {
     pub(crate) participants: Vec<Participant>,
+    /// The running rollbacks of participants that hold row locks.
+    rollbacks: Vec<JoinHandle<()>>,
     /// A participant was lost, together with its work.
     pub(crate) lost_participant: bool,
     /// The transaction's SET CONSTRAINTS commands, stored for participants that join later.
@@ -161,17 +164,18 @@ pub(crate) fn return_to_core(core: &Rc<Core>, participant: Participant) {
     }
 }
 
-/// Rolls a participant back in the background, and then returns its session.
-fn roll_back_and_return(core: &Rc<Core>, mut participant: Participant) {
+/// Rolls a participant back, and then returns its session. Returns the task that does so if it takes a message.
+fn roll_back_and_return(core: &Rc<Core>, mut participant: Participant) -> Option<JoinHandle<()>> {
     if participant.remote.abort_locally() {
-        return return_to_core(core, participant);
+        return_to_core(core, participant);
+        return None;
     }
     let core = core.clone();
-    tokio::task::spawn_local(async move {
+    Some(tokio::task::spawn_local(async move {
         if let Ok(Ok(_)) = core.timeout(ROLLBACK_TIMEOUT, participant.remote.command("ROLLBACK")).await {
             return_to_core(&core, participant);
         }
-    });
+    }))
 }
 
 impl DistributedState {
@@ -201,10 +205,21 @@ impl DistributedState {
     /// Gives up all remote sessions at the end of a transaction. Those that are still enlisted are aborted.
     pub(crate) fn release_sessions(&mut self, core: &Rc<Core>) {
         for participant in self.participants.drain(..) {
-            match participant.is_enlisted && !participant.remote.in_flight {
-                true => roll_back_and_return(core, participant),
-                false => return_to_core(core, participant),
+            if participant.is_enlisted && !participant.remote.in_flight {
+                let has_locks = participant.has_work;
+                self.rollbacks.retain(|rollback| !rollback.is_finished());
+                self.rollbacks.extend(roll_back_and_return(core, participant).filter(|_| has_locks));
+            } else {
+                return_to_core(core, participant);
             }
+        }
+    }
+
+    /// Waits until the aborted participants have released their row locks, for at most [`ROLLBACK_TIMEOUT`].
+    pub(crate) async fn wait_for_rollbacks(&mut self) {
+        while let Some(rollback) = self.rollbacks.pop() {
+            // The task fails only if the core stops, which closes its connections.
+            let _ = rollback.await;
         }
     }
 

@@ -11,6 +11,7 @@ use std::time::Instant;
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::layers::{RemoteSlot, Slot};
 use cairn_sql_exec::transaction::deferred;
 use cairn_sql_exec::transaction::state::Savepoint;
 use cairn_sql_router::placement::TableLocation;
@@ -138,8 +139,15 @@ impl DistributedState {
     }
 }
 
-/// Sends pending rollbacks, so that participants undo their writes and release their locks at once.
+/// Waits briefly until the participants of an aborted transaction have released their row locks.
+#[doc(hidden)]
+pub async fn wait_for_rollbacks(state: &mut Slot<RemoteSlot>) {
+    state.get_mut().wait_for_rollbacks().await;
+}
+
+/// Completes pending rollbacks, so that participants undo their writes and release their locks at once.
 pub async fn roll_back_participants(backend: &mut Backend) -> Result<(), SqlError> {
+    wait_for_rollbacks(&mut backend.remote_state).await;
     let mut done = Ok(());
     while let Some(at) =
         backend.remote_state.get().participants.iter().position(|participant| participant.savepoints.needs_rollback)
