@@ -3,8 +3,10 @@
 //! It passes on only whole messages of types that PostgreSQL defines. A client therefore cannot send a control message,
 //! and the session can return between any two messages.
 
+use std::cell::Cell;
 use std::io;
 use std::pin::pin;
+use std::rc::Rc;
 use std::task::{Context, Poll};
 
 use cairn_sql_protocol::backend;
@@ -35,11 +37,16 @@ pub(crate) struct Relay {
     /// The client has been sent a FATAL error.
     has_failed: bool,
     violation: Option<ProtocolError>,
+    /// A cancel request has arrived during a request that the delegate has not finished.
+    pub(crate) is_cancelled: Rc<Cell<bool>>,
 }
 
 impl Relay {
     /// Records a message of this type for the delegate.
     pub(crate) fn record_request(&mut self, kind: u8) {
+        if self.awaited == 0 && matches!(kind, b'Q' | b'E') {
+            self.is_cancelled.set(false);
+        }
         match kind {
             b'Q' | b'S' | b'F' => (self.awaited, self.has_executed) = (self.awaited + 1, false),
             b'E' => self.has_executed = true,
@@ -101,7 +108,10 @@ impl Relay {
             let message = message?;
             match message[0] {
                 CONTROL => return Some(Stop::Control),
-                b'Z' => self.awaited = self.awaited.saturating_sub(1),
+                b'Z' => {
+                    self.awaited = self.awaited.saturating_sub(1);
+                    self.is_cancelled.set(false);
+                }
                 b'E' => self.has_failed |= message[HEADER_BYTES..].starts_with(b"SFATAL\0"),
                 _ => {}
             }

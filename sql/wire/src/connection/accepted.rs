@@ -3,6 +3,7 @@
 //! All connections that a hand-over needs are opened before the session's state leaves. If that fails, only the
 //! statement fails. The session ends if the catalog leader is lost while it has the state.
 
+use std::cell::Cell;
 use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
@@ -97,7 +98,7 @@ impl DelegateHandle {
 
     /// Passes cancel requests on to the delegate until the session is terminated. An idle delegate would discard a
     /// request, so it stays pending until the session has arrived.
-    async fn forward_signals(&self, has_arrived: bool, is_pending: &mut bool) -> SqlError {
+    async fn forward_signals(&self, has_arrived: bool, is_pending: &mut bool, is_cancelled: &Cell<bool>) -> SqlError {
         loop {
             if has_arrived && std::mem::take(is_pending) {
                 self.link.signal_delegate(self.process, SignalKind::Cancel);
@@ -110,6 +111,7 @@ impl DelegateHandle {
             }
             self.cancel.clear();
             *is_pending = true;
+            is_cancelled.set(true);
         }
     }
 }
@@ -156,11 +158,11 @@ impl Connection {
         }
         Control::Move(image).queue(&mut delegate)?;
         let (mut locks, mut lost) = (Some(locks), pin!(handle.link.clone().until_lost(leader)));
-        let mut is_cancel_pending = false;
+        let (mut is_cancel_pending, is_cancelled) = (false, relay.is_cancelled.clone());
         let returned = loop {
             let next = tokio::select! {
                 biased;
-                error = handle.forward_signals(locks.is_none(), &mut is_cancel_pending) => {
+                error = handle.forward_signals(locks.is_none(), &mut is_cancel_pending, &is_cancelled) => {
                     return Err(ConnectionError::Fatal(error));
                 }
                 next = relay_until_control(&mut relay, &mut self.buffered, &mut delegate) => next?,
@@ -177,6 +179,10 @@ impl Connection {
         // The session's statements are bound on arrival. Without a current catalog it is handed over again.
         self.session.wait_for_catalog().await;
         self.arrive_from_instance(*returned, Vec::new())?;
+        if is_cancelled.get() && self.is_in_statement() {
+            // The delegate discards a request that crosses the returning statement.
+            handle.cancel.raise();
+        }
         self.fail_if_cancelled()?;
         Ok(true)
     }

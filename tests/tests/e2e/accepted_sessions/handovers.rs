@@ -116,6 +116,30 @@ fn a_cancel_request_follows_the_session() {
 }
 
 #[test]
+fn a_cancel_request_reaches_a_statement_that_returns_from_the_leader() {
+    let bank = Bank::start(1);
+    let (mut other, port) = (bank.cluster.connect_accepted(1), bank.cluster.instances[1].port());
+    for is_running in [true, false] {
+        let mut client = bank.cluster.connect_accepted(1);
+        // The session stays with its delegate until the block's first statement.
+        client.write(&[query("select from note"), query("begin")].concat()).expect("sent");
+        assert_eq!([client.outcome(), client.outcome()], ["ok", "ok"]);
+        if is_running {
+            bank.cluster.instances[0].signal(libc::SIGSTOP);
+            client.ask(&bank.deposit(0));
+        }
+        (0..3).for_each(|_| drop(other.ok("select 1")));
+        cancel(port, client.key).expect("sent");
+        (0..3).for_each(|_| drop(other.ok("select 1")));
+        match is_running {
+            true => bank.cluster.instances[0].signal(libc::SIGCONT),
+            false => client.ask(&bank.deposit(0)),
+        }
+        assert_eq!(client.outcome(), if is_running { "57014" } else { "ok" });
+    }
+}
+
+#[test]
 fn a_client_that_leaves_during_a_statement_causes_no_warning() {
     let mut bank = Bank::start(1);
     let mut client = bank.cluster.connect_accepted(1);
