@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cairn_sql_exec::core::{Core, to_postgres_micros};
-use cairn_sql_exec::transaction::timestamps::{OFFSET_MAX, set_commit_wait};
+use cairn_sql_exec::transaction::timestamps::{OFFSET_MAX, commit_wait_micros, set_commit_wait};
 use cairn_sql_types::{SqlError, SqlState};
 use futures::future::join_all;
 
@@ -96,7 +96,11 @@ pub async fn measure_clocks(core: &Rc<Core>) -> Result<(), SqlError> {
     let mut clocks: BTreeMap<Arc<str>, ShardClock> =
         shards.iter().map(|shard| (shard.clone(), known.remove(shard).unwrap_or_default())).collect();
     join_all(clocks.iter_mut().map(|(shard, clock)| core.timeout(TIMEOUT, clock.measure(core, shard)))).await;
-    let [least, greatest] = widest_offset(clocks.values().filter_map(ShardClock::bounds));
+    let [least, mut greatest] = widest_offset(clocks.values().filter_map(ShardClock::bounds));
+    if clocks.values().any(|clock| clock.samples.is_empty()) {
+        // An earlier leader may have measured that shard.
+        greatest = greatest.max(Duration::from_micros(commit_wait_micros(core)));
+    }
     let fixed = core.settings.get("cairn.commit_wait")?.parse::<u64>().ok().map(Duration::from_millis);
     let wait = fixed.unwrap_or(greatest.min(OFFSET_MAX)).as_micros() as u64;
     set_commit_wait(core, wait);

@@ -300,6 +300,7 @@ impl Core {
         shard.begin_statement(&mut txn).map_err(txn_error)?;
         load::bootstrap(&mut shard, &mut txn).map_err(catalog_error)?;
         timestamps::observe_ceiling(&shard, &txn).map_err(txn_error)?;
+        let wait_bound = timestamps::read_wait_bound(&shard, &txn).map_err(txn_error)?;
         temporary::sweep_sequences(&mut shard, &mut txn).map_err(catalog_error)?;
         let mut loaded = LoadedMetadata::read(&config, &shard, &txn)?;
         for database in loaded.databases.values_mut() {
@@ -315,6 +316,7 @@ impl Core {
         let core = Self { prepared: PreparedTransactions::new(prepared), ..core };
         core.with_shard(|shard| core.slots.load(shard))?;
         core.restore_prepared();
+        timestamps::inherit_commit_wait(&core, wait_bound);
         core.services.kick();
         Ok(Rc::new(core))
     }

@@ -34,6 +34,15 @@ const CEILING_KEY: &[u8] = b"\xffc";
 /// How far ahead the ceiling is logged.
 const CEILING_MICROS: u64 = 250_000;
 
+/// The key of the row that bounds the commit wait, for the next leader.
+const WAIT_BOUND_KEY: &[u8] = b"\xffw";
+
+/// The least bound on a commit wait. It exceeds the jitter of a local network, which therefore causes no log writes.
+const WAIT_BOUND_MICROS_MIN: u64 = 4_000;
+
+/// How long a new leader uses the bound. A shard that is not measured for this long no longer has a catalog shard.
+const WAIT_BOUND_VALIDITY: Duration = Duration::from_secs(60);
+
 /// The timestamp state of a core.
 pub(crate) struct CoreTimestamps {
     clock: Arc<SharedClock>,
@@ -41,6 +50,10 @@ pub(crate) struct CoreTimestamps {
     ceiling: Cell<(Timestamp, LogIndex)>,
     /// The commit wait in microseconds.
     commit_wait: Cell<u64>,
+    /// The stored bound on the commit wait.
+    wait_bound: Cell<u64>,
+    /// When the commit wait expires, if it is the bound of an earlier leader.
+    inherited_until: Cell<Option<Instant>>,
     /// The part that each waiting reader needs, by process ID, for deadlock detection.
     pub(crate) awaited_parts: RefCell<BTreeMap<i32, TxnId>>,
 }
@@ -50,7 +63,14 @@ impl CoreTimestamps {
     pub(crate) fn new(shard: &mut Shard, services: &dyn Runtime) -> Self {
         let clock = services.shared_clock().unwrap_or_default();
         Parts::share_clock(shard, clock.clone());
-        Self { clock, ceiling: Cell::default(), commit_wait: Cell::new(0), awaited_parts: RefCell::default() }
+        Self {
+            clock,
+            ceiling: Cell::default(),
+            commit_wait: Cell::new(0),
+            wait_bound: Cell::new(0),
+            inherited_until: Cell::new(None),
+            awaited_parts: RefCell::default(),
+        }
     }
 }
 
@@ -91,9 +111,45 @@ pub async fn raise_ceiling(core: &Core, at: Timestamp) -> Result<(), SqlError> {
     }
 }
 
-/// Sets the time that must pass between a commit's timestamp and its acknowledgement.
+/// Reads the bound on the commit wait of a shard's earlier leaders.
+pub(crate) fn read_wait_bound(shard: &Shard, txn: &Txn) -> Result<u64, TxnError> {
+    let mut row = Vec::new();
+    shard.get(txn, PARTS, WAIT_BOUND_KEY, &mut row)?;
+    Ok(row.first_chunk().map_or(0, |bound| u64::from_be_bytes(*bound)))
+}
+
+/// Makes that bound the commit wait of a new leader, until the catalog shard has measured its clock.
+pub(crate) fn inherit_commit_wait(core: &Core, bound: u64) {
+    core.timestamps.commit_wait.set(bound);
+    core.timestamps.wait_bound.set(bound);
+    core.timestamps.inherited_until.set((bound > 0).then(|| core.instant() + WAIT_BOUND_VALIDITY));
+}
+
+/// Sets the time that must pass between a commit's timestamp and its acknowledgement. Stores a new bound if the old one
+/// is too low or far too high.
 pub fn set_commit_wait(core: &Core, micros: u64) {
-    core.timestamps.commit_wait.set(micros);
+    let CoreTimestamps { commit_wait, wait_bound, inherited_until, .. } = &core.timestamps;
+    commit_wait.set(micros);
+    inherited_until.set(None);
+    let bound = match micros {
+        0 => 0,
+        _ => micros.saturating_mul(2).clamp(WAIT_BOUND_MICROS_MIN, micros.max(OFFSET_MAX.as_micros() as u64)),
+    };
+    // After a failure, the next measurement tries again.
+    if !(micros..=bound.saturating_mul(4)).contains(&wait_bound.get())
+        && core.with_shard(|shard| Parts::store_row(shard, PARTS, WAIT_BOUND_KEY, &bound.to_be_bytes())).is_ok()
+    {
+        wait_bound.set(bound);
+        core.services.kick();
+    }
+}
+
+/// Returns the commit wait in microseconds.
+pub fn commit_wait_micros(core: &Core) -> u64 {
+    if core.timestamps.inherited_until.get().is_some_and(|until| until <= core.instant()) {
+        core.timestamps.commit_wait.set(0);
+    }
+    core.timestamps.commit_wait.get()
 }
 
 /// Returns whether [`commit_wait`] may have to wait.
@@ -104,8 +160,8 @@ pub(crate) fn has_commit_wait(core: &Core) -> bool {
 
 /// Waits until the clocks of all shards have passed `at`, so that every later commit gets a higher timestamp.
 pub async fn commit_wait(core: &Core, at: Timestamp) {
-    if has_commit_wait(core) {
-        let wait = core.timestamps.commit_wait.get();
+    let wait = commit_wait_micros(core);
+    if wait > 0 {
         let left = Duration::from_micros(at.micros().saturating_add(wait).saturating_sub(core.clock.wall_micros()));
         if !left.is_zero() {
             core.sleep(left.min(OFFSET_MAX.max(Duration::from_micros(wait)))).await;
