@@ -9,8 +9,9 @@ use cairn_txn::ColumnReadSet;
 use super::grouping::sort_column;
 use super::{Builder, Stream};
 use crate::exec::Node;
+use crate::exec::inverted_scan::{InvertedPlan, InvertedScan};
 use crate::exec::register::RegisterId;
-use crate::exec::scan::{InvertedPlan, InvertedScan, RowUsage, Scan, ScanChoice, ScanPlan, ScanTarget, ScanUnion};
+use crate::exec::scan::{RowUsage, Scan, ScanChoice, ScanPlan, ScanTarget, ScanUnion};
 use crate::explain::Explain;
 use crate::plan::Planned;
 use crate::plan::access::{Choice, IndexScan, Method};
@@ -164,6 +165,7 @@ impl Builder<'_> {
             };
             target.usage.get_or_init(|| RowUsage {
                 is_index_only,
+                is_key_only: lock.is_none() && has_columns(shape.key.iter(), read),
                 decoded_parts: (used(&shape.key), index.map_or(0, |index| used(shape.parts(index)))),
                 columns: column_read_set(shape, read.iter().copied()).filter(|_| lock.is_none()),
                 skips_locked: *lock == Some(LockWait::SkipLocked),
@@ -175,8 +177,12 @@ impl Builder<'_> {
 
 /// Returns whether these columns can be decoded from the entries of a secondary index.
 fn covers(shape: &TableShape, index: IndexRef, read: &[usize]) -> bool {
-    shape.index(index).is_some_and(|index| {
-        let kept = || index.parts.iter().chain(&shape.key).filter(|part| is_lossless(part.encoding.ty));
-        index.is_decodable() && read.iter().all(|column| kept().any(|part| part.column == *column))
-    })
+    shape
+        .index(index)
+        .is_some_and(|index| !index.may_drift() && has_columns(index.parts.iter().chain(&shape.key), read))
+}
+
+/// Returns whether key parts decode to exactly the stored values of these columns.
+fn has_columns<'k>(parts: impl Iterator<Item = &'k KeyPart> + Clone, read: &[usize]) -> bool {
+    read.iter().all(|column| parts.clone().any(|part| part.column == *column && is_lossless(part.encoding.ty)))
 }

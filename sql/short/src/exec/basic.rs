@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use cairn_base::SpaceId;
+use cairn_sql_eval::Code;
 use cairn_sql_types::compare::RecordTypeCheck;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 
@@ -93,11 +94,22 @@ pub(crate) struct Project {
     targets: Evaluator,
     output: RegisterId,
     has_row: bool,
+    /// Whether no target can fail or have an effect. PostgreSQL evaluates them for the rows before OFFSET too.
+    can_skip: bool,
 }
 
 impl Project {
     pub(crate) fn plan(input: Node, targets: Expressions, output: RegisterId) -> Node {
-        Node::new(move || Self { input: input.start(), targets: Evaluator::new(&targets), output, has_row: false })
+        let can_skip = targets
+            .iter()
+            .all(|target| matches!(target.code, Code::Column { .. } | Code::TextColumn { .. } | Code::Const(_)));
+        Node::new(move || Self {
+            input: input.start(),
+            targets: Evaluator::new(&targets),
+            output,
+            has_row: false,
+            can_skip,
+        })
     }
 }
 
@@ -118,6 +130,10 @@ impl Operator for Project {
 
     fn set_bound(&mut self, rows: u64) {
         self.input.set_bound(rows);
+    }
+
+    fn skip(&mut self, rows: &mut u64, cx: &mut Context<'_, '_>) -> Result<(), Stop> {
+        if self.can_skip { self.input.skip(rows, cx) } else { Ok(()) }
     }
 }
 
@@ -222,6 +238,9 @@ impl Operator for Limit {
         if *left == 0 {
             let (Some((keys, order)), Some(last)) = (&self.ties, &self.last) else { return Ok(false) };
             return Ok(self.input.next(cx)? && compare_rows(order, last, cx.register(*keys).values()).is_eq());
+        }
+        if *skip > 0 {
+            self.input.skip(skip, cx)?;
         }
         while self.input.next(cx)? {
             if *skip > 0 {

@@ -14,6 +14,7 @@ pub(crate) mod evaluator;
 mod execution;
 pub(crate) mod external;
 pub(crate) mod function;
+pub(crate) mod inverted_scan;
 pub(crate) mod join;
 pub(crate) mod lock;
 pub(crate) mod materialize;
@@ -46,6 +47,11 @@ pub(crate) trait Operator {
 
     /// Declares that the consumer reads at most this many rows.
     fn set_bound(&mut self, _rows: u64) {}
+
+    /// Passes over at most `rows` rows without producing them, if it can, and subtracts their number from `rows`.
+    fn skip(&mut self, _rows: &mut u64, _cx: &mut Context<'_, '_>) -> Result<(), Stop> {
+        Ok(())
+    }
 
     /// Returns the key that the operator would read first for the current outer values, if it is a single lookup.
     fn lookup_key(&self, _cx: &Context<'_, '_>) -> Option<(SpaceId, Vec<u8>)> {

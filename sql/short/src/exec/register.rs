@@ -152,6 +152,14 @@ impl SavedRow {
         }
     }
 
+    /// Like [`Self::restore`], for a row that is not needed again.
+    pub(crate) fn move_back(mut self, registers: &mut [Register], ids: &[RegisterId]) {
+        match &mut self.0[..] {
+            [SavedRegister::Values(values)] => registers[ids[0]].values_mut().append(values),
+            _ => self.restore(registers, ids),
+        }
+    }
+
     /// Returns the values of the first register.
     #[inline]
     pub(crate) fn first_values(&self) -> &[Datum] {

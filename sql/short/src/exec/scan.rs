@@ -1,4 +1,4 @@
-//! Table scans: by a B-tree index or the primary key, by a union of such scans, and by inverted indexes.
+//! Table scans: by a B-tree index or the primary key, and by a union of such scans.
 //!
 //! A cursor borrows the shard, so a scan copies a batch of entries, drops the cursor and later seeks past the last key.
 //! A whole batch enters the read set. A serializable scan that may stop early therefore starts with single entries, so
@@ -18,18 +18,17 @@ use super::register::RegisterId;
 use super::spans::{KeyCondition, Span, encode_single};
 use super::{Context, Memory, Node, Operator};
 use crate::api::{ExecContext, Stop};
-use crate::inverted::{Postings, Search};
-use crate::shape::{IndexRef, TableShape, decode_key};
+use crate::shape::{IndexRef, IndexShape, TableShape, decode_key};
 
 /// The maximum entries and bytes of a batch.
-const BATCH_ENTRIES_MAX: usize = 128;
+pub(crate) const BATCH_ENTRIES_MAX: usize = 128;
 const BATCH_BYTES_MAX: usize = 64 << 10;
 
 /// The maximum number of rows that one fetch loads by their keys.
-pub(super) const PREFETCH_KEYS_MAX: usize = 512;
+pub(crate) const PREFETCH_KEYS_MAX: usize = 512;
 
 /// The units of work of a seek or a lookup. An entry of a batch is one unit.
-const SEEK_UNITS: u64 = 3;
+pub(crate) const SEEK_UNITS: u64 = 3;
 
 /// The table that one or several scans read into a register.
 pub(crate) struct ScanTarget {
@@ -39,11 +38,38 @@ pub(crate) struct ScanTarget {
     pub(crate) usage: OnceLock<RowUsage>,
 }
 
+impl ScanTarget {
+    #[inline]
+    fn usage(&self) -> &RowUsage {
+        self.usage.get_or_init(RowUsage::default)
+    }
+
+    /// Stores the used columns of an index entry in the output register, for an index-only scan.
+    #[inline]
+    fn decode_entry(
+        &self,
+        index: &IndexShape,
+        key: &[u8],
+        value: &[u8],
+        cx: &mut Context<'_, '_>,
+    ) -> Result<(), SqlError> {
+        let values = cx.register(self.output).values_mut();
+        values.resize_with(self.shape.table.columns.len(), || Datum::Null);
+        let (primary_parts, index_parts) = self.usage().decoded_parts;
+        if primary_parts > 0 {
+            decode_key(&self.shape.key[..primary_parts], index.primary_of(key, value)?, values)?;
+        }
+        decode_key(&index.parts[..index_parts], key, values)
+    }
+}
+
 /// How a plan uses the rows of a table.
 #[derive(Default)]
 pub(crate) struct RowUsage {
     /// Whether the index key has all used columns, so that rows are not read (an index-only scan).
     pub(crate) is_index_only: bool,
+    /// Whether the primary key has all used columns.
+    pub(crate) is_key_only: bool,
     /// For an index-only scan, the numbers of leading primary key parts and index parts that include all used columns.
     pub(crate) decoded_parts: (usize, usize),
     /// The columns of a looked-up row that enter the read set; `None` means the whole row.
@@ -100,6 +126,18 @@ impl Batch {
         (&self.bytes[start..middle], &self.bytes[middle..end])
     }
 
+    /// Appends one of at most `wanted` entries. Once a few have been found, it reserves room for all.
+    #[inline]
+    fn push(&mut self, key: &[u8], value: &[u8], wanted: usize) {
+        if self.ends.len() == 4 {
+            self.bytes.reserve((self.bytes.len() / 4 * wanted).min(BATCH_BYTES_MAX));
+            self.ends.reserve(wanted);
+        }
+        self.bytes.extend_from_slice(key);
+        self.bytes.extend_from_slice(value);
+        self.ends.push((self.bytes.len() - value.len(), self.bytes.len()));
+    }
+
     fn clear(&mut self) {
         self.bytes.clear();
         self.ends.clear();
@@ -142,37 +180,71 @@ impl Scan {
     }
 
     /// Looks up the remaining unique keys until one exists.
-    fn next_point(&mut self, usage: &RowUsage, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
-        let ScanTarget { shape, output, .. } = &*self.plan.target;
+    fn next_point(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
         while self.has_lookup || !self.spans.is_empty() {
             cx.work.count(SEEK_UNITS)?;
             if let Some(span) = self.spans.last() {
                 self.key.clone_from(&span.start);
             }
-            let (reader, columns) = ((&*cx.exec.shard, &*cx.exec.txn), usage.columns.as_ref());
-            let found = match look_up(reader, shape, self.plan.index, columns, &mut self.key, &mut self.row) {
-                Err(Stop::Fetch(task)) if task.space() == shape.space(self.plan.index) && !self.spans.is_empty() => {
-                    let keys = self.spans.iter().rev().take(PREFETCH_KEYS_MAX).map(|span| span.start.clone());
-                    return Err(fetch_together(task, keys.collect(), cx.exec));
+            let found = match self.read_point(cx) {
+                Err(Stop::Fetch(task)) if !self.spans.is_empty() => {
+                    let keys = self.following_points(task.space(), cx.exec);
+                    return Err(fetch_together(task, keys, cx.exec));
                 }
                 found => found?,
             };
             self.has_lookup = false;
             self.spans.pop();
             if found {
-                cx.register(*output).set_stored(&self.key, &self.row);
                 return Ok(true);
             }
         }
         Ok(false)
     }
 
-    fn next_in_range(&mut self, usage: &RowUsage, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
-        // Entries that are not in the read set may be outdated once the snapshot has advanced.
-        if usage.skips_locked && self.batch.snapshot != cx.exec.txn.snapshot() {
-            self.batch.ends.truncate(self.batch.next);
-            self.batch.is_last = false;
+    /// Reads the row with the unique key in `key` into the output register.
+    #[inline]
+    fn read_point(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
+        let (target, which) = (&*self.plan.target, self.plan.index);
+        let (shard, txn, usage) = (&*cx.exec.shard, &*cx.exec.txn, target.usage());
+        if let Some(index) = target.shape.index(which).filter(|_| usage.is_index_only) {
+            self.row.clear();
+            let found = shard.get(txn, index.index.space, &self.key, &mut self.row)?;
+            if found {
+                target.decode_entry(index, &self.key, &self.row, cx)?;
+            }
+            return Ok(found);
         }
+        let found = look_up((shard, txn), &target.shape, which, usage.columns.as_ref(), &mut self.key, &mut self.row)?;
+        if found {
+            cx.register(target.output).set_stored(&self.key, &self.row);
+        }
+        Ok(found)
+    }
+
+    /// Returns the keys that the current and following lookups read in `space`, which is the index's or the table's.
+    #[cold]
+    fn following_points(&self, space: SpaceId, exec: &mut ExecContext<'_>) -> Vec<Vec<u8>> {
+        let index = self.plan.target.shape.space(self.plan.index);
+        let keys = self.spans.iter().rev().take(PREFETCH_KEYS_MAX).map(|span| &span.start);
+        if space == index {
+            return keys.cloned().collect();
+        }
+        let view = exec.txn.set_view(None);
+        exec.txn.set_view(view.map(|view| view.unrecorded()));
+        let mut primary_keys = Vec::new();
+        for key in keys {
+            let mut primary = Vec::new();
+            let Ok(found) = exec.shard.get(exec.txn, index, key, &mut primary) else { break };
+            primary_keys.extend(found.then_some(primary));
+        }
+        exec.txn.set_view(view);
+        primary_keys
+    }
+
+    /// Reads batches until one has an entry left. Returns `false` at the end of the last span.
+    #[inline]
+    fn fill_batch(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
         while self.batch.next == self.batch.ends.len() {
             self.pass_batch();
             if self.spans.is_empty() {
@@ -181,7 +253,14 @@ impl Scan {
             cx.work.count(SEEK_UNITS)?;
             self.read_batch(cx.exec)?;
         }
-        let ScanTarget { shape, output, .. } = &*self.plan.target;
+        Ok(true)
+    }
+
+    fn next_in_range(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
+        if !self.fill_batch(cx)? {
+            return Ok(false);
+        }
+        let (ScanTarget { shape, output, .. }, usage) = (&*self.plan.target, self.plan.target.usage());
         let (key, value) = self.batch.entry(self.batch.next);
         match shape.index(self.plan.index) {
             None => {
@@ -190,13 +269,7 @@ impl Scan {
             }
             Some(index) if usage.is_index_only => {
                 cx.work.count(1)?;
-                let values = cx.register(*output).values_mut();
-                values.resize(shape.table.columns.len(), Datum::Null);
-                let (primary_parts, index_parts) = usage.decoded_parts;
-                if primary_parts > 0 {
-                    decode_key(&shape.key[..primary_parts], index.primary_of(key, value)?, values)?;
-                }
-                decode_key(&index.parts[..index_parts], key, values)?;
+                self.plan.target.decode_entry(index, key, value, cx)?;
             }
             Some(index) => {
                 cx.work.count(SEEK_UNITS)?;
@@ -247,11 +320,7 @@ impl Scan {
         let mut cursor = self.plan.open(span, exec)?;
         while batch.ends.len() < wanted && batch.bytes.len() < BATCH_BYTES_MAX && !batch.is_last {
             match cursor.next() {
-                Ok(Some(entry)) => {
-                    batch.bytes.extend_from_slice(entry.key);
-                    batch.bytes.extend_from_slice(entry.value);
-                    batch.ends.push((batch.bytes.len() - entry.value.len(), batch.bytes.len()));
-                }
+                Ok(Some(entry)) => batch.push(entry.key, entry.value, wanted),
                 Ok(None) => batch.is_last = true,
                 Err(error) if batch.ends.is_empty() => return Err(error.into()),
                 // The next batch meets the error again.
@@ -284,9 +353,8 @@ impl Scan {
         keys.split_off(self.batch.next.min(keys.len()))
     }
 
-    fn next_row(&mut self, usage: &RowUsage, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
-        let is_found =
-            if self.plan.condition.is_point { self.next_point(usage, cx)? } else { self.next_in_range(usage, cx)? };
+    fn next_row(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
+        let is_found = if self.plan.condition.is_point { self.next_point(cx)? } else { self.next_in_range(cx)? };
         let (counters, rows) = self.plan.counters(cx.exec);
         counters.add(rows, is_found.into());
         Ok(is_found)
@@ -317,13 +385,16 @@ impl Operator for Scan {
         if !self.is_started {
             self.start(cx)?;
         }
-        let target = self.plan.target.clone();
-        let usage = target.usage.get_or_init(RowUsage::default);
-        if !usage.skips_locked {
-            return self.next_row(usage, cx);
+        if !self.plan.target.usage().skips_locked {
+            return self.next_row(cx);
+        }
+        // Entries that are not in the read set may be outdated once the snapshot has advanced.
+        if self.batch.snapshot != cx.exec.txn.snapshot() {
+            self.batch.ends.truncate(self.batch.next);
+            self.batch.is_last = false;
         }
         cx.exec.txn.set_view(Some(cx.state.view.unrecorded()));
-        let found = self.next_row(usage, cx);
+        let found = self.next_row(cx);
         cx.exec.txn.set_view(Some(cx.state.view));
         found
     }
@@ -336,6 +407,22 @@ impl Operator for Scan {
 
     fn set_bound(&mut self, rows: u64) {
         self.bound = usize::try_from(rows).ok();
+    }
+
+    fn skip(&mut self, rows: &mut u64, cx: &mut Context<'_, '_>) -> Result<(), Stop> {
+        if !self.is_started {
+            self.start(cx)?;
+        }
+        while *rows > 0 && !self.plan.condition.is_point && self.fill_batch(cx)? {
+            let skipped = (*rows).min((self.batch.ends.len() - self.batch.next) as u64);
+            // An entry that is not decoded takes less than half of the work.
+            cx.work.count(skipped.div_ceil(2))?;
+            self.batch.next += skipped as usize;
+            *rows -= skipped;
+            let (counters, counter) = self.plan.counters(cx.exec);
+            counters.add(counter, skipped);
+        }
+        Ok(())
     }
 
     fn lookup_key(&self, cx: &Context<'_, '_>) -> Option<(SpaceId, Vec<u8>)> {
@@ -379,7 +466,7 @@ pub(super) fn look_up(
 
 /// Replaces `row` with the row that an index entry points to.
 #[inline]
-fn read_row(
+pub(crate) fn read_row(
     (shard, txn): (&Shard, &Txn),
     shape: &TableShape,
     columns: Option<&Arc<dyn ColumnReadSet>>,
@@ -395,7 +482,7 @@ fn read_row(
 }
 
 /// Builds one fetch for all keys. Falls back to `first`, which fetches only the first key.
-pub(super) fn fetch_together(first: Box<ReadTask>, keys: Vec<Vec<u8>>, exec: &ExecContext<'_>) -> Stop {
+pub(crate) fn fetch_together(first: Box<ReadTask>, keys: Vec<Vec<u8>>, exec: &ExecContext<'_>) -> Stop {
     match (keys.len() > 1 && first.awaited_part().is_none())
         .then(|| exec.shard.prefetch_keys(exec.txn, first.space(), keys))
     {
@@ -478,107 +565,5 @@ impl Operator for ScanChoice {
     fn rewind(&mut self) {
         self.scans.iter_mut().for_each(|scan| scan.rewind());
         self.chosen = None;
-    }
-}
-
-/// The plan of an [`InvertedScan`].
-pub(crate) struct InvertedPlan {
-    pub(crate) target: Arc<ScanTarget>,
-    pub(crate) search: Arc<Search>,
-    pub(crate) operands: Expressions,
-    /// A scan of the whole table, for operands that exclude no row.
-    pub(crate) fallback: Node,
-    /// Whether the consumer may stop early, which limits prefetching.
-    pub(crate) may_stop: bool,
-}
-
-/// Reads the candidate rows that inverted indexes return. A filter above it rechecks them.
-pub(crate) struct InvertedScan {
-    plan: Arc<InvertedPlan>,
-    operands: Evaluator,
-    source: Option<Candidates>,
-    /// Whether `key` is a candidate whose row remains to be read.
-    has_key: bool,
-    key: Vec<u8>,
-    row: Vec<u8>,
-}
-
-enum Candidates {
-    Postings(Postings),
-    All(Box<dyn Operator>),
-}
-
-impl InvertedScan {
-    pub(crate) fn plan(plan: InvertedPlan) -> Node {
-        let plan = Arc::new(plan);
-        Node::new(move || {
-            let (operands, key, row) = (Evaluator::new(&plan.operands), Vec::new(), Vec::new());
-            Self { plan: plan.clone(), operands, source: None, has_key: false, key, row }
-        })
-    }
-
-    /// Reads the next candidate and returns whether there is one. Returns `None` for the entry of a deleted row.
-    fn next_candidate(&mut self, cx: &mut Context<'_, '_>) -> Result<Option<bool>, Stop> {
-        let source = match &mut self.source {
-            Some(source) => source,
-            none => {
-                let operands = std::mem::take(self.operands.values(cx)?);
-                let postings = self.plan.search.start(&operands, cx.exec.eval).map_err(Stop::Error)?;
-                for index in self.plan.search.indexes().iter().filter(|_| postings.is_some()) {
-                    self.plan.target.shape.counters(cx.exec).add_to_index(index.oid, RelationCounter::Scans);
-                }
-                none.insert(postings.map_or_else(|| Candidates::All(self.plan.fallback.start()), Candidates::Postings))
-            }
-        };
-        let postings = match source {
-            Candidates::All(scan) => return scan.next(cx).map(Some),
-            Candidates::Postings(postings) => postings,
-        };
-        let count = &mut || cx.work.count(1);
-        if !self.has_key && !postings.advance(cx.exec.shard, cx.exec.txn, count, &mut self.key)? {
-            return Ok(Some(false));
-        }
-        self.has_key = true;
-        cx.work.count(SEEK_UNITS)?;
-        let ScanTarget { shape, output, usage } = &*self.plan.target;
-        let columns = usage.get().and_then(|usage| usage.columns.as_ref());
-        match read_row((cx.exec.shard, cx.exec.txn), shape, columns, &self.key, &mut self.row) {
-            Err(Stop::Fetch(task)) => {
-                // The following rows are probably not in memory either. Looking ahead must not enter the read set.
-                let view = cx.exec.txn.set_view(None);
-                cx.exec.txn.set_view(view.map(|view| view.unrecorded()));
-                let most = if self.plan.may_stop { BATCH_ENTRIES_MAX } else { PREFETCH_KEYS_MAX };
-                let mut keys = postings.peek(cx.exec.shard, cx.exec.txn, most);
-                cx.exec.txn.set_view(view);
-                keys.push(self.key.clone());
-                return Err(fetch_together(task, keys, cx.exec));
-            }
-            Err(Stop::Error(_))
-                if shape.inverted.iter().any(|index| index.may_drift())
-                    && !cx.exec.shard.get(cx.exec.txn, shape.table.space, &self.key, &mut self.row)? =>
-            {
-                self.has_key = false;
-                return Ok(None);
-            }
-            read => read?,
-        }
-        cx.register(*output).set_stored(&self.key, &self.row);
-        shape.counters(cx.exec).add_to_index(self.plan.search.indexes()[0].oid, RelationCounter::IndexRows);
-        self.has_key = false;
-        Ok(Some(true))
-    }
-}
-
-impl Operator for InvertedScan {
-    fn next(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
-        loop {
-            if let Some(found) = self.next_candidate(cx)? {
-                return Ok(found);
-            }
-        }
-    }
-
-    fn rewind(&mut self) {
-        self.source = None;
     }
 }

@@ -35,6 +35,10 @@ impl SeenRows {
     /// Adds the row in a register. Returns `false` if an equal one was present.
     pub(crate) fn insert(&mut self, columns: &KeyColumns, row: RegisterId, cx: &Context<'_, '_>) -> Result<bool, Stop> {
         let row = cx.state.registers[row].values();
+        // Each growth of the table hashes all of its keys again.
+        if self.keys.len() == 7 {
+            self.keys.reserve(200);
+        }
         let is_new = self.keys.insert(row_key(columns, row));
         if is_new {
             self.memory.charge(cx, 2 * bytes_of(row))?;

@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use cairn_base::key::KeyOrder;
-use cairn_sql_types::compare::compare_ordered;
+use cairn_sql_types::compare::{compare_ordered, unpadded};
 use cairn_sql_types::{Datum, TypeId};
 
 use super::register::{RegisterId, SavedRow};
@@ -32,6 +32,35 @@ pub(crate) struct SortColumn {
 pub(crate) fn compare_rows(keys: &[SortColumn], a: &[Datum], b: &[Datum]) -> Ordering {
     let compare = |key: &SortColumn| compare_ordered(key.ty, key.order, &a[key.column], &b[key.column]);
     keys.iter().map(compare).find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
+}
+
+/// Returns the abbreviated key of a value. If two abbreviated keys differ, they have the order of their values.
+fn abbreviate(key: &SortColumn, value: &Datum) -> u64 {
+    let signed = |number: i64| (number ^ i64::MIN).cast_unsigned();
+    let leading = |bytes: &[u8]| match bytes.first_chunk::<8>() {
+        Some(first) => u64::from_be_bytes(*first),
+        None => bytes.iter().rev().fold(0, |later: u64, byte| (u64::from(*byte) << 56) | (later >> 8)),
+    };
+    let ascending = match (value, key.ty) {
+        (Datum::Null, _) => return if key.order.nulls_first { 0 } else { u64::MAX },
+        (Datum::Int2(number), _) => signed(i64::from(*number)),
+        (Datum::Int4(number) | Datum::Date(number), _) => signed(i64::from(*number)),
+        (Datum::Int8(number) | Datum::Timestamp(number) | Datum::Timestamptz(number), _) => signed(*number),
+        (Datum::Text(text), TypeId::TEXT | TypeId::VARCHAR | TypeId::NAME) => leading(text.as_bytes()),
+        (Datum::Text(text), TypeId::BPCHAR) => leading(unpadded(text).as_bytes()),
+        (Datum::Bytea(bytes), _) => leading(&bytes[..]),
+        (Datum::Uuid(bytes), _) => leading(&bytes[..]),
+        _ => 0,
+    };
+    if key.order.descending { !ascending } else { ascending }
+}
+
+/// A buffered row, after the abbreviation of its first key that is not presorted.
+type SortRow = (u64, SavedRow);
+
+#[inline]
+fn compare_buffered(keys: &[SortColumn], a: &SortRow, b: &SortRow) -> Ordering {
+    a.0.cmp(&b.0).then_with(|| compare_rows(keys, a.1.first_values(), b.1.first_values()))
 }
 
 /// A merge sort in bounded steps.
@@ -98,7 +127,7 @@ pub(crate) struct SortPlan {
 pub(crate) struct Sort {
     input: Box<dyn Operator>,
     plan: Arc<SortPlan>,
-    sorter: Sorter<SavedRow>,
+    sorter: Sorter<SortRow>,
     phase: Phase,
     /// The number of rows that the consumer reads, if top-N applies.
     bound: Option<usize>,
@@ -139,7 +168,7 @@ impl Sort {
         {
             return Ok(false);
         }
-        let compare = |a: &SavedRow, b: &SavedRow| compare_rows(keys, a.first_values(), b.first_values());
+        let compare = |a: &SortRow, b: &SortRow| compare_buffered(keys, a, b);
         let rows = &mut self.sorter.unsorted;
         if let Some(bound) = self.bound {
             if rows.len() >= (2 * bound).max(64) {
@@ -147,7 +176,7 @@ impl Sort {
                 rows.truncate(bound);
                 self.is_cut = true;
             }
-            if self.is_cut && compare_rows(keys, values, rows[bound - 1].first_values()).is_ge() {
+            if self.is_cut && compare_rows(keys, values, rows[bound - 1].1.first_values()).is_ge() {
                 return Ok(true);
             }
         }
@@ -155,7 +184,8 @@ impl Sort {
         if !self.is_cut {
             self.memory.charge(cx, row.bytes())?;
         }
-        self.sorter.push(row, &compare);
+        let abbreviated = keys.get(*presorted).map_or(0, |key| abbreviate(key, &values[key.column]));
+        self.sorter.push((abbreviated, row), &compare);
         Ok(true)
     }
 
@@ -178,9 +208,9 @@ impl Operator for Sort {
             };
             cx.work.count(1)?;
             let SortPlan { registers, keys, .. } = &*self.plan;
-            let compare = |a: &SavedRow, b: &SavedRow| compare_rows(keys, a.first_values(), b.first_values());
-            if let Some(row) = self.sorter.pop(&compare) {
-                row.restore(&mut cx.state.registers, registers);
+            let compare = |a: &SortRow, b: &SortRow| compare_buffered(keys, a, b);
+            if let Some((_, row)) = self.sorter.pop(&compare) {
+                row.move_back(&mut cx.state.registers, registers);
                 return Ok(true);
             }
             let Some(following) = following else { return Ok(false) };
