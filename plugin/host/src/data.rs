@@ -9,8 +9,8 @@ use cairn_plugin::messages::{Reply, Request, Scan};
 use cairn_plugin::{TableValues, Value};
 use cairn_sql_binder::tree::Statement;
 use cairn_sql_binder::utility::Utility;
-use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::Table;
+use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate::is_plan_current;
@@ -126,8 +126,7 @@ pub(crate) fn find_table(backend: &Backend, name: &str) -> Result<Arc<Table>> {
     found.ok_or_else(|| error(b"42809", format!("\"{name}\" is not a table")))
 }
 
-pub(crate) fn qualified_name(backend: &Backend, table: &Table) -> String {
-    let catalog = backend.catalog();
+pub(crate) fn qualified_name(catalog: &Catalog, table: &Table) -> String {
     let schema = catalog.schema_by_oid(table.schema).map_or("", |schema| &schema.name);
     format!("{}.{}", quote_ident(schema), quote_ident(&table.name))
 }
@@ -141,7 +140,7 @@ impl KeyStatements {
             }
         }
         let table = find_table(backend, &access.table)?;
-        let text = key_statement(&table, &qualified_name(backend, &table), operation, access.values.len())?;
+        let text = key_statement(&table, &qualified_name(&backend.catalog(), &table), operation, access.values.len())?;
         let prepared = Box::pin(spi::prepare(backend, &text)).await?;
         let mut cached = self.0.borrow_mut();
         if cached.len() == CACHED_STATEMENTS_MAX {

@@ -191,7 +191,7 @@ fn row_values(backend: &Backend, event: &TriggerEvent, row: &[Datum]) -> Result<
 
 fn trigger_message(backend: &Backend, trigger: &Trigger, event: &TriggerEvent) -> Result<Event> {
     Ok(Event::Trigger(cairn_plugin::Trigger {
-        table: data::qualified_name(backend, &event.table),
+        table: data::qualified_name(&backend.catalog(), &event.table),
         operation: event.event.word().to_owned(),
         is_before: event.before,
         args: trigger.args.clone(),

@@ -92,7 +92,7 @@ pub async fn run_database_command(
             create_database(backend, name, template.as_deref(), owner, options, deadline).await?;
         }
         DatabaseCommand::Drop { name, if_exists, .. } => {
-            if find_database_oid(backend, name).is_none()
+            if find_database_oid(&backend.shared_catalog(), name).is_none()
                 && !backend.core.is_first_database(&backend.shared_catalog(), name)
                 && *if_exists
             {
@@ -119,7 +119,7 @@ pub async fn run_database_command(
             alter_database(backend, oid, deadline, rename).await?;
         }
         DatabaseCommand::Owner { name, owner } => {
-            if find_database_oid(backend, name).is_none()
+            if find_database_oid(&backend.shared_catalog(), name).is_none()
                 && !backend.core.is_first_database(&backend.shared_catalog(), name)
                 && *name != backend.activity.database_name
             {
@@ -152,7 +152,10 @@ async fn wait_until_database_unused(
         DatabaseCommand::Create { template: Some(template), .. } => ("source database", template),
         _ => return Ok(()),
     };
-    let Some(oid) = find_database_oid(backend, name).filter(|oid| *oid != backend.database.oid) else { return Ok(()) };
+    let Some(oid) = find_database_oid(&backend.shared_catalog(), name).filter(|oid| *oid != backend.database.oid)
+    else {
+        return Ok(());
+    };
     if backend.transaction_modes().access == Access::ReadOnly {
         return Ok(());
     }
@@ -186,13 +189,13 @@ async fn alter_database(
     change_shared_catalog(backend, &base, deadline, alter).await
 }
 
-fn find_database_oid(backend: &Backend, name: &str) -> Option<Oid> {
-    backend.shared_catalog().database(name).map(cairn_sql_catalog::shared::Database::oid)
+fn find_database_oid(shared: &Shared, name: &str) -> Option<Oid> {
+    shared.database(name).map(cairn_sql_catalog::shared::Database::oid)
 }
 
 /// Returns the OID of the named database.
 pub(crate) fn resolve_database(backend: &Backend, name: &str) -> Result<Oid, SqlError> {
-    match find_database_oid(backend, name) {
+    match find_database_oid(&backend.shared_catalog(), name) {
         Some(oid) => Ok(oid),
         None if backend.database.oid == FIRST_DATABASE && *name == backend.activity.database_name => Ok(FIRST_DATABASE),
         None if backend.core.is_first_database(&backend.shared_catalog(), name) => Ok(FIRST_DATABASE),
@@ -204,7 +207,9 @@ fn check_new_database_name(backend: &Backend, name: &str) -> Result<(), SqlError
     let shared = backend.shared_catalog();
     // The name `postgres` is free once the first database has been renamed.
     let free = name == "postgres" && shared.name_of_first().is_some();
-    match find_database_oid(backend, name).is_some() || backend.core.is_first_database(&shared, name) && !free {
+    match find_database_oid(&backend.shared_catalog(), name).is_some()
+        || backend.core.is_first_database(&shared, name) && !free
+    {
         false => Ok(()),
         true => Err(SqlError::new(SqlState::of(b"42P04"), format!("database \"{name}\" already exists"))),
     }
@@ -252,7 +257,7 @@ async fn create_database(
 
 /// Returns the template database, after checking that no other session uses it.
 async fn open_template(backend: &mut Backend, name: &str, deadline: Option<Instant>) -> Result<Rc<Database>, Failure> {
-    let oid = match find_database_oid(backend, name) {
+    let oid = match find_database_oid(&backend.shared_catalog(), name) {
         Some(oid) => oid,
         None if backend.core.is_first_database(&backend.shared_catalog(), name)
             || *name == backend.activity.database_name =>

@@ -128,7 +128,7 @@ impl Backend {
     /// Checks the running transaction against the memory limit and the transaction timeout.
     #[inline]
     pub fn check_quotas(&self) -> Result<(), SqlError> {
-        let Some(active) = open_transaction(self) else { return Ok(()) };
+        let Some(active) = open_transaction(&self.state) else { return Ok(()) };
         let bytes = active.txn.memory_bytes()
             + self.statement.deferred_notice_bytes
             + self.transaction.pending_notifications.memory_bytes()
@@ -150,8 +150,8 @@ fn resize_charge(backend: &Backend, charge: &mut MemoryCharge, bytes: usize) -> 
 
 /// Returns the transaction that holds locks and memory, even if it has failed.
 #[inline]
-fn open_transaction(backend: &Backend) -> Option<&ActiveTransaction> {
-    match &backend.state {
+fn open_transaction(transaction: &TransactionState) -> Option<&ActiveTransaction> {
+    match transaction {
         TransactionState::Implicit(active) | TransactionState::Block(active) => Some(active),
         TransactionState::Failed(active) => active.as_ref(),
         TransactionState::Idle => None,
@@ -192,7 +192,7 @@ pub fn transaction_timeout(backend: &Backend) -> Option<Duration> {
 #[inline]
 pub fn transaction_deadline(backend: &Backend) -> Option<Instant> {
     let timeout = transaction_timeout(backend)?;
-    Some(*open_transaction(backend)?.timer.get_or_init(|| backend.core.instant()) + timeout)
+    Some(*open_transaction(&backend.state)?.timer.get_or_init(|| backend.core.instant()) + timeout)
 }
 
 /// Waits until the open transaction times out, then terminates the session and returns its FATAL error.

@@ -31,7 +31,7 @@ impl Support {
             }
             return Ok(Self::BuiltIn(function, types.to_vec()));
         }
-        let declared = find_routine(backend, oid)?;
+        let declared = find_routine(&backend.catalog(), oid)?;
         instantiate(backend, declared, types.to_vec(), aggregate.input_collation).map(Self::UserDefined)
     }
 

@@ -10,9 +10,9 @@ use std::time::Instant;
 
 use cairn_sql_binder::tree::{Body, OutputColumn, Query, Statement};
 use cairn_sql_binder::utility::{ProcedureCall, Utility};
-use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::comment::class;
 use cairn_sql_catalog::routine::{Language, Routine};
+use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_exec::auth::role_switch::RoleSwitch;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, NullClient};
@@ -63,7 +63,7 @@ pub async fn call_procedure(
     let [Datum::Oid(oid), args @ ..] = args else {
         return Err(SqlError::internal("function call has no function OID").into());
     };
-    let declared = find_routine(backend, *oid)?;
+    let declared = find_routine(&backend.catalog(), *oid)?;
     let count = if declared.aggregate().is_some() { 1 } else { declared.inputs().count() };
     let (args, rest) = args.split_at(count.min(args.len()));
     let types = rest.first().map(decode_types).unwrap_or_default();
@@ -75,8 +75,8 @@ pub async fn call_procedure(
     }
 }
 
-pub(crate) fn find_routine(backend: &Backend, oid: u32) -> Result<Arc<Routine>, SqlError> {
-    let found = backend.catalog().routine(Oid(oid)).cloned();
+pub(crate) fn find_routine(catalog: &Catalog, oid: u32) -> Result<Arc<Routine>, SqlError> {
+    let found = catalog.routine(Oid(oid)).cloned();
     found.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function with OID {oid} does not exist")))
 }
 
@@ -219,7 +219,7 @@ pub(crate) async fn execute_call(
         _ => return Err(SqlError::internal("statement is not a CALL").into()),
     };
     let args = evaluate_arguments(backend, prepared, call, params).await?;
-    let declared = find_routine(backend, call.routine.oid)?;
+    let declared = find_routine(&backend.catalog(), call.routine.oid)?;
     let routine = instantiate(backend, declared, call.routine.signature(), call.routine.input_collation)?;
     call_routine(backend, &routine, &args, may_commit, backend.statement_deadline()).await
 }

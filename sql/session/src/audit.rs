@@ -14,7 +14,7 @@ use cairn_sql_binder::ddl::Ddl;
 use cairn_sql_binder::time_travel::TimeTravel;
 use cairn_sql_binder::tree::Statement;
 use cairn_sql_binder::utility::{DefaultsChange, RoleCommand, Utility};
-use cairn_sql_exec::audit::{self, AUDIT_SETTING, AuditLevel};
+use cairn_sql_exec::audit::{self, AUDIT_SETTING, AuditLevel, SessionAudit};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Format, Formats, Severity};
 use cairn_sql_exec::failure::Failure;
@@ -277,10 +277,10 @@ pub(crate) fn record_unbound(backend: &mut Backend, text: &str, error: &SqlError
 }
 
 /// Warns the client that turns auditing on if this instance has no audit log.
-pub(crate) fn warn_without_log(backend: &Backend, change: &DefaultsChange, client: &mut impl Client) {
+pub(crate) fn warn_without_log(audit: &SessionAudit, change: &DefaultsChange, client: &mut impl Client) {
     let DefaultsChange::Set(name, Some(value)) = change else { return };
     let is_off = value.iter().all(|word| word.eq_ignore_ascii_case("off"));
-    if name.eq_ignore_ascii_case(AUDIT_SETTING) && !is_off && !backend.audit.has_log() {
+    if name.eq_ignore_ascii_case(AUDIT_SETTING) && !is_off && !audit.has_log() {
         let warning = SqlError::new(SqlState::WARNING, "this instance has no audit log, so it records no statements")
             .hint("Start every instance with --audit FILE.");
         client.notice(Severity::Warning, &warning);

@@ -10,7 +10,7 @@ use cairn_sql_exec::execute::statements::Completed;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::transaction::state::TransactionState;
 
-use crate::state::SessionStateExt;
+use crate::state::{NamedObjects, SessionStateExt};
 
 /// Returns the rows that a statement has returned or written. `rows_max` is the limit at which it may be suspended.
 #[inline]
@@ -27,15 +27,15 @@ pub(crate) fn rows_of(completed: &Completed, rows_max: Option<u64>) -> u64 {
 pub(crate) fn record(backend: &mut Backend, prepared: &Prepared, text: &str, rows: u64, is_last: bool) -> u64 {
     let executed = match prepared.statement() {
         None => return 0,
-        Some(Statement::Utility(utility)) => executed_statement(backend, utility),
+        Some(Statement::Utility(utility)) => executed_statement(backend.session_state.get(), utility),
         Some(_) => None,
     };
     record_statement(backend, executed.as_deref().unwrap_or(prepared), text, rows, is_last)
 }
 
-fn executed_statement(backend: &Backend, utility: &Utility) -> Option<Rc<Prepared>> {
+fn executed_statement(named: &NamedObjects, utility: &Utility) -> Option<Rc<Prepared>> {
     let Utility::Execute { name, .. } = utility else { return None };
-    backend.session_state.get().statements.get(name).map(|statement| statement.prepared.borrow().clone())
+    named.statements.get(name).map(|statement| statement.prepared.borrow().clone())
 }
 
 /// Records the first Execute of a portal, and returns its duration. If the following Sync commits the statement,

@@ -35,7 +35,7 @@ use cairn_txn::{LockMode, Wait};
 
 use crate::current_of::CurrentRow;
 use crate::portal::OBJECT_BYTES;
-use crate::state::SessionStateExt;
+use crate::state::{NamedObjects, SessionStateExt};
 use crate::utility;
 
 /// The maximum number of rows that FETCH collects before it sends them.
@@ -231,15 +231,15 @@ fn check_new_cursor(backend: &Backend, name: &str, hold: bool) -> Result<(), Sql
         let message = "DECLARE CURSOR can only be used in transaction blocks";
         return Err(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
     }
-    if has_cursor(backend, name) {
+    if has_cursor(backend.session_state.get(), name) {
         return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, format!("cursor \"{name}\" already exists")));
     }
     Ok(())
 }
 
 /// Returns whether a cursor or portal has this name.
-pub(crate) fn has_cursor(backend: &Backend, name: &str) -> bool {
-    backend.session_state.get().cursors.contains_key(name) || backend.session_state.get().portals.has(name)
+pub(crate) fn has_cursor(named: &NamedObjects, name: &str) -> bool {
+    named.cursors.contains_key(name) || named.portals.has(name)
 }
 
 /// Opens a cursor over rows that are already in memory.
@@ -280,7 +280,7 @@ fn new_cursor(
         fresh: true,
         depth: backend.state.active_ref().map_or(0, |active| active.savepoints.len()),
         binary: false,
-        text: utility::source_text(backend, prepared),
+        text: utility::source_text(&backend.activity, prepared),
         declared: backend.settings.decoded().eval.statement_start,
     })
 }
@@ -515,14 +515,14 @@ async fn buffer_all_rows(backend: &mut Backend, cursor: &mut Cursor, deadline: O
     Ok(())
 }
 
-pub(crate) fn close_cursor(backend: &mut Backend, name: Option<&str>) -> Result<Completed, Failure> {
+pub(crate) fn close_cursor(named: &mut NamedObjects, name: Option<&str>) -> Result<Completed, Failure> {
     match name {
         Some(name) => {
-            backend.session_state.get_mut().cursors.remove(name).ok_or_else(|| no_cursor(name))?;
+            named.cursors.remove(name).ok_or_else(|| no_cursor(name))?;
             Ok(Completed::tag("CLOSE CURSOR"))
         }
         None => {
-            backend.session_state.get_mut().cursors.clear();
+            named.cursors.clear();
             Ok(Completed::tag("CLOSE CURSOR ALL"))
         }
     }
@@ -679,9 +679,9 @@ fn no_cursor(name: &str) -> SqlError {
 }
 
 /// Closes the cursors that end with the transaction. Those WITH HOLD survive unless their own transaction aborted.
-pub(crate) fn close_transaction_cursors(backend: &mut Backend, committed: bool) {
-    backend.session_state.get_mut().cursors.retain(|_, cursor| cursor.hold && (committed || !cursor.fresh));
-    backend.session_state.get_mut().cursors.values_mut().for_each(|cursor| cursor.fresh = false);
+pub(crate) fn close_transaction_cursors(named: &mut NamedObjects, committed: bool) {
+    named.cursors.retain(|_, cursor| cursor.hold && (committed || !cursor.fresh));
+    named.cursors.values_mut().for_each(|cursor| cursor.fresh = false);
 }
 
 #[cfg(test)]

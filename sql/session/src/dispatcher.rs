@@ -52,7 +52,7 @@ impl Dispatcher for SessionDispatcher {
     }
 
     fn has_cursor(&self, backend: &Backend, name: &str) -> bool {
-        cursor::has_cursor(backend, name)
+        cursor::has_cursor(backend.session_state.get(), name)
     }
 
     fn store_cursor(&self, backend: &mut Backend, name: &str, cursor: StoredCursor<'_>) -> Result<(), Failure> {
@@ -75,7 +75,7 @@ impl Dispatcher for SessionDispatcher {
     }
 
     fn close_cursor(&self, backend: &mut Backend, name: &str) -> Result<(), Failure> {
-        cursor::close_cursor(backend, Some(name)).map(drop)
+        cursor::close_cursor(backend.session_state.get_mut(), Some(name)).map(drop)
     }
 
     fn has_new_holdable_cursor(&self, backend: &Backend) -> bool {
@@ -189,7 +189,7 @@ impl Dispatcher for SessionDispatcher {
     }
 
     fn close_transaction_cursors(&self, backend: &mut Backend, committed: bool) {
-        cursor::close_transaction_cursors(backend, committed)
+        cursor::close_transaction_cursors(backend.session_state.get_mut(), committed)
     }
 
     fn run_statement<'a>(

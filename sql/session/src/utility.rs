@@ -12,6 +12,7 @@ use cairn_sql_distributed::query::sizes::refresh_remote_sizes;
 use cairn_sql_distributed::transaction::coordinator::{self, ALL_ROWS_SETTING};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Severity};
+use cairn_sql_exec::core::activity::SessionActivity;
 use cairn_sql_exec::execute::sinks;
 use cairn_sql_exec::execute::statements::{self, Completed, ResultOptions};
 use cairn_sql_exec::failure::Failure;
@@ -161,7 +162,7 @@ pub(crate) async fn run_utility(
         }
         Utility::Show(name) => return run_show(backend, name.as_deref(), &prepared, options, client),
         Utility::Prepare { name, types, text, offset } => {
-            let prepared = prepare_named(backend, name, types, text, source_text(backend, &prepared));
+            let prepared = prepare_named(backend, name, types, text, source_text(&backend.activity, &prepared));
             Box::pin(prepared).await.map_err(|error| shift_position(error, *offset))?;
             "PREPARE"
         }
@@ -206,17 +207,17 @@ pub(crate) async fn run_utility(
         Utility::Fetch { name, direction, is_move } => {
             return cursor::run_fetch(backend, name, *direction, *is_move, options, client).await;
         }
-        Utility::Close(name) => return cursor::close_cursor(backend, name.as_deref()),
+        Utility::Close(name) => return cursor::close_cursor(backend.session_state.get_mut(), name.as_deref()),
         Utility::Database(command) => {
             databases::run_database_command(backend, command, options, deadline, client).await?
         }
         Utility::Role(command) => roles::run_role_command(backend, command, deadline, client).await?,
         Utility::SetDefaults { database, role, change } => {
-            audit::warn_without_log(backend, change, client);
+            audit::warn_without_log(&backend.audit, change, client);
             databases::alter_stored_defaults(backend, database.as_deref(), role.as_deref(), change, deadline).await?
         }
         Utility::AlterSystem(change) => {
-            audit::warn_without_log(backend, change, client);
+            audit::warn_without_log(&backend.audit, change, client);
             Box::pin(databases::alter_system(backend, change, options, deadline, client)).await?
         }
         Utility::Plugin(command) => {
@@ -381,8 +382,8 @@ async fn prepare_named(
 }
 
 /// Returns the whole query text that contained this statement.
-pub(crate) fn source_text(backend: &Backend, prepared: &Prepared) -> Rc<str> {
-    backend.activity.whole_query().map_or_else(|| prepared.text.clone(), Into::into)
+pub(crate) fn source_text(activity: &SessionActivity, prepared: &Prepared) -> Rc<str> {
+    activity.whole_query().map_or_else(|| prepared.text.clone(), Into::into)
 }
 
 /// Evaluates the arguments of EXECUTE.

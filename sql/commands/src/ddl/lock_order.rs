@@ -31,7 +31,7 @@ pub async fn lock_ddl_tables(
     loop {
         prepared = locks::lock_statement_tables(backend, prepared, deadline).await?;
         let is_refused = prepared.statement().is_some_and(|ddl| backend.check_writable(command_name(ddl)).is_err());
-        if is_refused || prepared.tables().is_empty() || is_temporary_ddl(backend, &prepared) {
+        if is_refused || prepared.tables().is_empty() || is_temporary_ddl(&backend.catalog(), &prepared) {
             return Ok(prepared);
         }
         backend.with_txn(|shard, txn| shard.release_locks_since(txn, mark));

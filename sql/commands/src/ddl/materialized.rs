@@ -34,11 +34,11 @@ pub(crate) async fn refresh_materialized_view(
 ) -> Result<Completed, Failure> {
     let owner = backend.catalog().action_role(table).unwrap_or_else(|| backend.session_identity().identity.role);
     let scope = RestrictedScope::enter(backend, owner);
-    let deferred = count_deferred_triggers(backend);
+    let deferred = count_deferred_triggers(&backend.state);
     let refresh = async {
         let completed = Box::pin(replace_view_rows(backend, prepared, table, query, deadline, client)).await?;
         side_effects::apply_side_effects(backend, deadline, client).await?;
-        if count_deferred_triggers(backend) > deferred {
+        if count_deferred_triggers(&backend.state) > deferred {
             return Err(Failure::from(denied("cannot fire deferred trigger within security-restricted operation")));
         }
         Ok(completed)

@@ -169,13 +169,13 @@ pub async fn lock_catalog_and_rebind(
         backend.check_writable(command_name(statement))?;
     }
     // DDL on the session's temporary objects needs no catalog lock.
-    let mut temporary =
-        is_temporary_ddl(backend, &prepared) && !in_doubt::skips_object_while_ddl_in_doubt(backend, &prepared);
+    let mut temporary = is_temporary_ddl(&backend.catalog(), &prepared)
+        && !in_doubt::skips_object_while_ddl_in_doubt(backend, &prepared);
     if !temporary {
         locks::lock_catalog(backend, deadline).await?;
     }
     let mut prepared = locks::lock_local_tables(backend, prepared, deadline).await?;
-    if temporary && !is_temporary_ddl(backend, &prepared) {
+    if temporary && !is_temporary_ddl(&backend.catalog(), &prepared) {
         locks::lock_catalog(backend, deadline).await?;
         prepared = locks::lock_local_tables(backend, prepared, deadline).await?;
         temporary = false;
@@ -296,9 +296,8 @@ fn check_ddl_pending_constraints(backend: &Backend, ddl: &Ddl) -> Result<(), Sql
 }
 
 /// Returns whether a statement changes only the session's temporary objects.
-fn is_temporary_ddl(backend: &Backend, prepared: &Prepared) -> bool {
+fn is_temporary_ddl(catalog: &Catalog, prepared: &Prepared) -> bool {
     let Some(Statement::Ddl(ddl)) = prepared.statement() else { return false };
-    let catalog = backend.catalog();
     let is_temporary =
         |oid: &Oid| catalog.relation_by_oid(*oid).is_some_and(|relation| relation.identity().0.is_temporary_schema());
     match &**ddl {

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
-use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::Table;
+use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_commands::ddl::online;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::failure::Failure;
@@ -76,12 +76,12 @@ pub(crate) async fn lock_for_scan(
     locks::lock_table_in_mode(backend, table, LockMode::KeyShare, Wait::Wait, deadline, online::advance_snapshot)
         .await?;
     online::advance_snapshot(backend)?;
-    Ok(current_definition(backend, table)?)
+    Ok(current_definition(&backend.catalog(), table)?)
 }
 
-fn current_definition(backend: &Backend, table: Oid) -> Result<Arc<Table>, SqlError> {
+fn current_definition(catalog: &Catalog, table: Oid) -> Result<Arc<Table>, SqlError> {
     let dropped = || SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation with OID {} does not exist", table.0));
-    backend.catalog().table(table).cloned().ok_or_else(dropped)
+    catalog.table(table).cloned().ok_or_else(dropped)
 }
 
 /// Returns the misplaced ones among rows of the replica set at position `set`. Each row begins with its [`RowKey`] and
@@ -199,7 +199,7 @@ async fn move_rows(
     deadline: Option<Instant>,
 ) -> Result<u64, Failure> {
     online::lock_tables_with_backoff(backend, std::slice::from_ref(scanned), deadline, async |_| Ok(())).await?;
-    let locked = current_definition(backend, scanned.oid)?;
+    let locked = current_definition(&backend.catalog(), scanned.oid)?;
     let table: &Table = &locked;
     let key = RowKey(table);
     let set = table.clusters.iter().position(|own| own == replica_set);

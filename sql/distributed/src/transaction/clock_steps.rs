@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use cairn_base::fault;
 use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::core::Core;
 use cairn_sql_exec::failure::{serialization_failure, txn_error};
+use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_exec::transaction::timestamps::{self, CLOCK_PARAMETER};
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Isolation, Parts, SharedClock, Timestamp};
@@ -116,15 +118,20 @@ impl ClockStep {
 
 /// Fixes a participant's snapshot.
 fn read_at(backend: &mut Backend, at: Timestamp, began: Timestamp) -> Result<(), SqlError> {
-    fix_snapshot(backend, at, began)?;
+    fix_snapshot(&backend.core, &mut backend.state, at, began)?;
     backend.with_txn(|_, txn| txn.hold_snapshot(txn.isolation() == Isolation::ReadCommitted));
     Ok(())
 }
 
 /// Makes the backend's transaction read its own shard at `at`.
-pub(super) fn fix_snapshot(backend: &mut Backend, at: Timestamp, began: Timestamp) -> Result<(), SqlError> {
-    let active = backend.state.active().ok_or_else(|| SqlError::internal("no transaction for a snapshot"))?;
-    backend.core.with_shard(|shard| {
+pub(super) fn fix_snapshot(
+    core: &Core,
+    transaction: &mut TransactionState,
+    at: Timestamp,
+    began: Timestamp,
+) -> Result<(), SqlError> {
+    let active = transaction.active().ok_or_else(|| SqlError::internal("no transaction for a snapshot"))?;
+    core.with_shard(|shard| {
         Parts::position_at(shard, at).ok_or_else(snapshot_lost_error)?;
         Parts::read_at(shard, &mut active.txn, at, began).map_err(txn_error)
     })

@@ -180,7 +180,7 @@ pub async fn begin_distributed_read(
         }
     }
     if matches!(backend.remote_state.get().snapshot_mode, SnapshotMode::SingleShard(_))
-        && uses_catalog_shard(backend, prepared)
+        && uses_catalog_shard(&backend.catalog(), prepared)
     {
         backend.remote_state.get_mut().use_shard(CATALOG_SHARD)?;
     }
@@ -214,8 +214,7 @@ fn begin_one_query(backend: &mut Backend) {
 }
 
 /// Returns whether a statement uses a permanent table that only the catalog shard stores.
-fn uses_catalog_shard(backend: &Backend, prepared: &Prepared) -> bool {
-    let catalog = backend.catalog();
+fn uses_catalog_shard(catalog: &Catalog, prepared: &Prepared) -> bool {
     let mut tables = prepared.tables().iter().filter_map(|used| catalog.table(used.table));
     tables
         .any(|table| table.clusters.is_empty() && table.distribution != Distribution::Globally && !table.is_temporary())
@@ -349,7 +348,7 @@ fn read_locally_at(backend: &mut Backend, time: &SnapshotTime) -> Result<(), Sql
     }
     // Later reads must see at least the local commits that this snapshot sees.
     backend.core.suspend_readers_until(backend.core.with_shard(|shard| shard.newest_index()));
-    fix_snapshot(backend, time.at, time.began_on(CATALOG_SHARD).unwrap_or(time.at))
+    fix_snapshot(&backend.core, &mut backend.state, time.at, time.began_on(CATALOG_SHARD).unwrap_or(time.at))
 }
 
 /// Gives the running statement a consistent snapshot of these replica sets and of the coordinator, unless the

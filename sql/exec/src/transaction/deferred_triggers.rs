@@ -18,6 +18,7 @@ use crate::backend::Backend;
 use crate::client::Client;
 use crate::execute::statements;
 use crate::failure::Failure;
+use crate::transaction::state::TransactionState;
 
 /// A transaction's deferred trigger events. Most transactions have none, and allocate nothing.
 #[derive(Debug, Default)]
@@ -110,8 +111,8 @@ pub fn defer_trigger(backend: &mut Backend, event: &TriggerEvent, trigger: &Trig
 
 /// Returns the number of events that the transaction has deferred.
 #[doc(hidden)]
-pub fn count_deferred_triggers(backend: &Backend) -> usize {
-    backend.state.active_ref().map_or(0, |active| active.deferred_triggers.mark().entries)
+pub fn count_deferred_triggers(transaction: &TransactionState) -> usize {
+    transaction.active_ref().map_or(0, |active| active.deferred_triggers.mark().entries)
 }
 
 /// Returns whether the transaction has deferred any trigger.

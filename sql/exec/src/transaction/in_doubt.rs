@@ -14,6 +14,7 @@ use cairn_sql_types::large::offloaded;
 use tokio::sync::Notify;
 
 use crate::backend::Backend;
+use crate::core::Core;
 use crate::failure::serialization_failure;
 use crate::plan::prepared::Prepared;
 
@@ -66,15 +67,15 @@ pub fn has_in_doubt_transactions(backend: &Backend) -> bool {
 }
 
 /// Returns whether an in-doubt transaction contains DDL.
-fn has_in_doubt_ddl(backend: &Backend) -> bool {
-    let in_doubt = backend.core.in_doubt.transactions.borrow();
-    in_doubt.iter().any(|one| backend.core.prepared.table().get(one).is_some_and(|one| one.reshapes))
+fn has_in_doubt_ddl(core: &Core) -> bool {
+    let in_doubt = core.in_doubt.transactions.borrow();
+    in_doubt.iter().any(|one| core.prepared.table().get(one).is_some_and(|one| one.reshapes))
 }
 
 /// Handles a binding error. If in-doubt DDL could make the statement valid, returns the signal to call
 /// `wait_for_in_doubt_ddl` and bind again.
 pub(crate) fn retry_if_ddl_in_doubt(backend: &Backend, error: SqlError) -> SqlError {
-    if has_in_doubt_ddl(backend) { offloaded() } else { error }
+    if has_in_doubt_ddl(&backend.core) { offloaded() } else { error }
 }
 
 /// Returns whether a statement skips an object because of IF EXISTS or IF NOT EXISTS while DDL is in doubt.
@@ -82,12 +83,14 @@ pub fn skips_object_while_ddl_in_doubt(backend: &Backend, prepared: &Prepared) -
     let Some(Statement::Ddl(ddl)) = prepared.statement() else { return false };
     let skips =
         matches!(&**ddl, Ddl::Nothing { .. }) || matches!(&**ddl, Ddl::Drop { missing, .. } if !missing.is_empty());
-    skips && has_in_doubt_ddl(backend)
+    skips && has_in_doubt_ddl(&backend.core)
 }
 
 /// Returns whether in-doubt DDL may change the definitions of a statement's tables.
 pub fn tables_have_in_doubt_ddl(backend: &Backend, prepared: &Prepared) -> bool {
-    has_in_doubt_transactions(backend) && has_in_doubt_ddl(backend) && tables_have_in_doubt_writes(backend, prepared)
+    has_in_doubt_transactions(backend)
+        && has_in_doubt_ddl(&backend.core)
+        && tables_have_in_doubt_writes(backend, prepared)
 }
 
 /// Waits until no DDL is in doubt.
@@ -95,7 +98,7 @@ pub async fn wait_for_in_doubt_ddl(backend: &Backend, deadline: Option<Instant>)
     let in_doubt = &backend.core.in_doubt;
     loop {
         let change = in_doubt.change.notified();
-        if !has_in_doubt_ddl(backend) {
+        if !has_in_doubt_ddl(&backend.core) {
             return Ok(());
         }
         backend.interruptible(deadline, change).await?;

@@ -17,7 +17,7 @@ pub fn define_savepoint(backend: &mut Backend, name: String) -> Result<(), SqlEr
     let (settings, pending, locks) =
         (backend.settings.mark(), backend.transaction.pending_notifications.mark(), backend.transaction_locks.len());
     let (core, (due, constraints)) = (backend.core.clone(), backend.remote.savepoint_mark(backend));
-    let active = require_block(backend, "SAVEPOINT")?;
+    let active = require_block(&mut backend.state, "SAVEPOINT")?;
     let id = core.with_shard(|shard| shard.savepoint(&mut active.txn));
     active.savepoints.push(Savepoint {
         remote_checks: due,
@@ -40,7 +40,7 @@ pub fn define_savepoint(backend: &mut Backend, name: String) -> Result<(), SqlEr
 /// Executes RELEASE SAVEPOINT.
 pub fn release_savepoint(backend: &mut Backend, name: &str) -> Result<(), SqlError> {
     let core = backend.core.clone();
-    let active = require_block(backend, "RELEASE SAVEPOINT")?;
+    let active = require_block(&mut backend.state, "RELEASE SAVEPOINT")?;
     let at = active.savepoint(name)?;
     let id = active.savepoints[at].id;
     // READ ONLY ends with the subtransaction that set it.
@@ -98,8 +98,8 @@ pub fn rollback_to_savepoint(backend: &mut Backend, name: &str, client: &mut imp
 }
 
 /// Returns the transaction of an open block that has not failed.
-fn require_block<'a>(backend: &'a mut Backend, what: &str) -> Result<&'a mut ActiveTransaction, SqlError> {
-    match &mut backend.state {
+fn require_block<'a>(transaction: &'a mut TransactionState, what: &str) -> Result<&'a mut ActiveTransaction, SqlError> {
+    match transaction {
         TransactionState::Block(active) => Ok(active),
         TransactionState::Failed(_) => Err(state::in_failed_transaction_error()),
         TransactionState::Idle | TransactionState::Implicit(_) => Err(outside_block_error(what)),
