@@ -93,6 +93,7 @@ mod mode;
 mod overlay;
 mod ports;
 mod read_watermark;
+mod reader_transaction;
 mod readset;
 pub mod record;
 mod run;
@@ -125,14 +126,16 @@ pub use locks::{Lock, LockMode, Ticket, TxnId, Wait};
 pub use mode::{Access, Isolation};
 pub use ports::{Applier, CommitLog, CommitLogError, NoApplier};
 pub use read_watermark::{ReadWatermark, SnapshotGuard};
-pub use readset::Read;
 #[doc(hidden)]
-pub use shard::Parts;
+pub use reader_transaction::{ReaderTransaction, TableKey};
+pub use readset::Read;
 pub use shard::{
     BulkLoadBatch, BulkLoadDraft, Commit, Decision, Draft, Encoded, ExportedSnapshot, History, HistoryError,
     HistoryStatus, LargeRecordFile, PrepareDraft, PreparedAt, Proposal, ReadView, ReplayError, ReplicatedRecord,
     Retention, SeenLock, SeenLocks, Shard, ShardConfig, ShardStats, SuspendedStatement, TimestampFloor, Unfinished,
 };
+#[doc(hidden)]
+pub use shard::{Parts, Readers};
 #[doc(hidden)]
 pub use shared_clock::{SharedClock, SnapshotPin};
 pub use subscription::ChangeSubscription;

@@ -5,12 +5,16 @@
 //!   primary core                                   reader cores
 //!   publish: commits are applied ---- high ---->   acquire: a snapshot, held until release
 //!   gc_watermark <------------------- held -----
+//!   window_horizon <----------------- open -----   open_snapshot: kept until its transaction ends or has moved
 //!   begin_schema_change ... end_schema_change      is_valid: false if a schema change overlapped the read
 //! ```
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
 
 use cairn_base::Timestamp;
+
+use crate::snapshots::ActiveSet;
 
 /// The read watermark that the primary core shares with reader cores.
 #[derive(Debug)]
@@ -24,8 +28,43 @@ pub struct ReadWatermark {
     changes: AtomicU64,
     /// Versions that only snapshots below this timestamp can see may have been garbage-collected.
     forgotten: AtomicU64,
-    /// The snapshot of each reader core, or zero.
-    held: Box<[AtomicU64]>,
+    /// The slow engines have applied all commits up to this timestamp.
+    slow_applied: AtomicU64,
+    cores: Box<[CoreSnapshots]>,
+}
+
+/// The snapshots of one reader core, on cache lines of their own.
+#[derive(Debug, Default)]
+#[repr(align(128))]
+struct CoreSnapshots {
+    /// The snapshot of the running message, or zero.
+    held: AtomicU64,
+    /// The snapshots of READ ONLY transactions.
+    plain: OpenSnapshots,
+    /// The snapshots of transactions that may write.
+    tracked: OpenSnapshots,
+}
+
+#[derive(Debug, Default)]
+struct OpenSnapshots {
+    /// The oldest of `all`, or zero.
+    oldest: AtomicU64,
+    all: Mutex<ActiveSet>,
+}
+
+impl CoreSnapshots {
+    fn update(&self, is_tracked: bool, change: impl FnOnce(&mut ActiveSet)) {
+        let open = if is_tracked { &self.tracked } else { &self.plain };
+        let mut all = open.all.lock().unwrap_or_else(PoisonError::into_inner);
+        change(&mut all);
+        open.oldest.store(all.oldest().map_or(0, |at| at.0), Ordering::SeqCst);
+    }
+}
+
+/// Returns the oldest of `limit` and the snapshots in `slots`. A core's `held` must precede its open snapshots, because
+/// the core opens a snapshot before it releases `held`.
+fn oldest<'a>(limit: Timestamp, slots: impl Iterator<Item = &'a AtomicU64>) -> Timestamp {
+    Timestamp(slots.map(|slot| slot.load(Ordering::SeqCst)).filter(|at| *at != 0).fold(limit.0, u64::min))
 }
 
 /// A snapshot that a reader core holds. It must be released explicitly with [`ReadWatermark::release`].
@@ -45,7 +84,8 @@ impl ReadWatermark {
             era: AtomicU64::default(),
             changes: AtomicU64::default(),
             forgotten: AtomicU64::default(),
-            held: (0..cores).map(|_| AtomicU64::default()).collect(),
+            slow_applied: AtomicU64::default(),
+            cores: (0..cores).map(|_| CoreSnapshots::default()).collect(),
         }
     }
 
@@ -55,12 +95,39 @@ impl ReadWatermark {
         self.high.store(to.map_or(0, |at| at.0), Ordering::SeqCst);
     }
 
+    /// Publishes the timestamp up to which the slow engines have applied everything.
+    pub(crate) fn publish_slow_applied(&self, to: Timestamp) {
+        self.slow_applied.store(to.0, Ordering::Release);
+    }
+
+    /// Returns whether a reader core can read the slow engines at `at`.
+    #[doc(hidden)]
+    #[inline]
+    pub fn slow_engines_have_applied(&self, at: Timestamp) -> bool {
+        self.slow_applied.load(Ordering::Acquire) >= at.0
+    }
+
     /// Announces garbage collection up to `wanted`, and returns the timestamp up to which the reader cores allow it.
     pub(crate) fn gc_watermark(&self, wanted: Timestamp) -> Timestamp {
         // Store before load: a reader that misses this store has its snapshot seen by the loads below.
         self.forgotten.fetch_max(wanted.0, Ordering::SeqCst);
-        let held = self.held.iter().map(|held| held.load(Ordering::SeqCst)).filter(|at| *at != 0).min();
-        held.map_or(wanted, |oldest| wanted.min(Timestamp(oldest)))
+        oldest(wanted, self.cores.iter().flat_map(|core| [&core.held, &core.plain.oldest, &core.tracked.oldest]))
+    }
+
+    /// Returns the oldest snapshot with which a transaction that may write can arrive from a reader core. No watermark
+    /// below `durable` may still be published.
+    pub(crate) fn window_horizon(&self, durable: Timestamp) -> Timestamp {
+        oldest(durable, self.cores.iter().flat_map(|core| [&core.held, &core.tracked.oldest]))
+    }
+
+    /// Keeps the snapshot that `core` has acquired beyond [`Self::release`], until [`Self::close_snapshot`].
+    pub(crate) fn open_snapshot(&self, core: usize, at: Timestamp, is_tracked: bool) {
+        self.cores[core].update(is_tracked, |all| all.add(at));
+    }
+
+    /// Undoes [`Self::open_snapshot`], on any thread.
+    pub(crate) fn close_snapshot(&self, core: usize, at: Timestamp, is_tracked: bool) {
+        self.cores[core].update(is_tracked, |all| all.remove(at));
     }
 
     /// Suspends reads before a schema change. Only the primary core may call it.
@@ -90,8 +157,9 @@ impl ReadWatermark {
                 self.release(core);
                 return None;
             }
-            self.held[core].store(at, Ordering::SeqCst);
-            if self.forgotten.load(Ordering::SeqCst) <= at {
+            self.cores[core].held.store(at, Ordering::SeqCst);
+            // If the watermark has not moved, the next `window_horizon` sees the store.
+            if self.forgotten.load(Ordering::SeqCst) <= at && self.high.load(Ordering::SeqCst) == at {
                 return Some(SnapshotGuard { at: Timestamp(at), era });
             }
         }
@@ -105,7 +173,7 @@ impl ReadWatermark {
 
     /// Releases the snapshot of reader core `core`.
     pub fn release(&self, core: usize) {
-        self.held[core].store(0, Ordering::SeqCst);
+        self.cores[core].held.store(0, Ordering::SeqCst);
     }
 }
 

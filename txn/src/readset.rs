@@ -151,6 +151,12 @@ impl ReadSet {
         }
     }
 
+    /// Moves all reads into a new set.
+    pub(crate) fn take(&mut self) -> Self {
+        let empty = Self::new(self.bytes_max);
+        std::mem::replace(self, empty)
+    }
+
     pub(crate) fn mark(&self) -> ReadMark {
         ReadMark { epoch: self.epoch, reads: self.reads.len(), arena: self.arena.len() }
     }

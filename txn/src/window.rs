@@ -37,6 +37,8 @@ pub struct Window {
     floor: Timestamp,
     /// The timestamp of the newest commit added.
     newest: Timestamp,
+    /// Commits above this timestamp are retained for transactions on reader cores.
+    reader_horizon: Timestamp,
     keys: usize,
     keys_max: usize,
 }
@@ -77,6 +79,7 @@ impl Window {
             write_filter: RecentWriteFilter::new(),
             floor: start,
             newest: start,
+            reader_horizon: Timestamp::MAX,
             keys: 0,
             keys_max,
         }
@@ -114,12 +117,22 @@ impl Window {
         self.write_filter.maybe_since(space, key, since)
     }
 
+    /// Returns whether the window has all commits after `since`.
+    pub(crate) fn reaches(&self, since: Timestamp) -> bool {
+        self.floor <= since
+    }
+
+    /// Retains the commits above `horizon`, even if the shard has no open snapshot. Returns whether that is a change.
+    pub(crate) fn set_reader_horizon(&mut self, horizon: Timestamp) -> bool {
+        std::mem::replace(&mut self.reader_horizon, horizon) != horizon
+    }
+
     /// Starts the commit at `at`, whose operations follow through [`Self::add`]. `observed` is whether a tracked
     /// snapshot is open that may validate against them.
     pub(crate) fn open(&mut self, at: Timestamp, observed: bool) {
         debug_assert!(at > self.newest);
         self.newest = at;
-        if !observed {
+        if !observed && at <= self.reader_horizon {
             self.floor = at;
             self.keys = 0;
             self.generations.clear();
@@ -177,7 +190,7 @@ impl Window {
     pub(crate) fn prune(&mut self, oldest: Timestamp) {
         while let Some(first) = self.generations.front() {
             let over_limit = self.keys > self.keys_max && self.generations.len() > 1;
-            if first.newest > oldest && !over_limit {
+            if first.newest > oldest.min(self.reader_horizon) && !over_limit {
                 return;
             }
             self.keys -= first.keys;

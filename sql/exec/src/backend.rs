@@ -426,16 +426,15 @@ impl Backend {
         let _ = temp_objects::drop_temporary_objects(self);
     }
 
-    /// Returns whether the primary core repeats a failed statement, so that this core must not count the failure.
+    /// Returns whether this is a session's copy on a reader core, whose failed statements the primary core repeats.
+    #[inline]
     pub fn repeats_failures(&self) -> bool {
         self.core.is_reader() && self.mobility != Mobility::OnCoordinator
     }
 
     /// Counts an aborted transaction.
     pub(crate) fn count_rollback(&self) {
-        if !self.repeats_failures() {
-            self.statistics.count_transaction(false);
-        }
+        self.statistics.count_transaction(false);
     }
 
     /// Returns whether the next statement sees a catalog that other sessions do not share.

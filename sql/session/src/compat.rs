@@ -19,8 +19,7 @@ use cairn_sql_types::{SqlError, TypeId};
 use cairn_txn::Shard;
 use cairn_txn::SnapshotGuard;
 
-use crate::transfer::SessionState;
-use crate::{BackupPointSession, Core, Services, Session};
+use crate::{BackupPointSession, Core, Services, Session, SessionState};
 
 pub use crate::BackupPoint as Mark;
 pub use crate::BackupPointSession as Marker;

@@ -1,5 +1,4 @@
-//! Statement dispatch. Every statement is authorized, then passed to the executor, to a command, to the trigger driver
-//! or to the coordinator.
+//! Statement dispatch. Every statement is authorized, then passed to the executor, to a command or to the coordinator.
 
 use std::rc::Rc;
 
@@ -18,16 +17,16 @@ use cairn_sql_exec::core::activity;
 use cairn_sql_exec::core::reader;
 use cairn_sql_exec::core::slots::sources;
 use cairn_sql_exec::execute::statements::{self, Completed, ResultOptions, is_plain_read};
-use cairn_sql_exec::execute::{locality, modify, select, stages};
+use cairn_sql_exec::execute::{modify, select, stages};
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate;
 use cairn_sql_exec::transaction::state::{self, TransactionState};
 use cairn_sql_exec::transaction::{in_doubt, locks};
-use cairn_sql_plpgsql::remote_writes;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::Access;
 
+use crate::local::reader::{Admission, classify};
 use crate::local::statements::{admit_nested, check_admitted};
 use crate::{audit, current_of, utility};
 
@@ -44,7 +43,7 @@ pub(crate) async fn run_statement(
             prepared = admit_nested(backend, prepared, params).await?;
         } else if backend.core.is_coordinator() {
             check_admitted(backend, &prepared)?;
-        } else if !(options.alone && is_plain_read(&prepared)) {
+        } else if classify(backend, &prepared, options) == Admission::Refused {
             return Err(Failure::RetryOnPrimary);
         }
     }
@@ -196,9 +195,6 @@ async fn run_data_statement(
         Some(Statement::Query(_)) => select::run_query(backend, prepared, params, options, deadline, client).await?,
         Some(Statement::Ddl(_)) => {
             Box::pin(ddl::run_ddl_statement(backend, prepared, params, options.alone, deadline, client)).await?
-        }
-        Some(_) if locality::needs_write_steps(backend, &prepared) => {
-            Box::pin(remote_writes::write_with_triggers(backend, &prepared, params, options, deadline, client)).await?
         }
         Some(_) => match modify::run_write(backend, prepared.clone(), params, options, deadline, client).await {
             Ok(Completed::Tag(tag)) if tag.parts().1 != Some(0) => Completed::Tag(tag),

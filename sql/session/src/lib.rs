@@ -18,7 +18,7 @@
 //! - No lower crate depends on this one. They run nested statements through the `Dispatcher` trait.
 //!
 //! **Reading order:** `session`, `protocol`, `portal`, `dispatch`, `utility`, `cursor`, `core`. `local` runs sessions
-//! on the cores of per-core shards.
+//! on reader cores and on the cores of per-core shards.
 
 mod audit;
 mod backup;
@@ -44,7 +44,6 @@ pub mod replication;
 mod services;
 mod session;
 mod state;
-mod transfer;
 mod utility;
 
 pub use cairn_sql_audit::{Actor, AuditLog, Event, EventKind};
@@ -99,13 +98,12 @@ pub use crate::audit::FailedMessage;
 pub use crate::compat::*;
 pub use crate::core::{BackupPointSession, Core};
 pub use crate::expiry::RowExpiry;
-pub use crate::local::{MovingSession, ShardCoordinator};
+pub use crate::local::{MovingSession, SessionState, ShardCoordinator};
 #[doc(hidden)]
-pub use crate::local::{OpenParticipant, PIPE_BYTES, SessionImage};
+pub use crate::local::{OpenParticipant, PIPE_BYTES, ReaderCore, SessionImage};
 pub use crate::long_messages::LONG_BYTES;
 pub use crate::services::Services;
 pub use crate::session::Session;
-pub use crate::transfer::SessionState;
 
 /// The space in which ALTER SYSTEM stores the settings of history.
 pub use cairn_sql_catalog::spaces::COUNTERS as HISTORY_SETTINGS;

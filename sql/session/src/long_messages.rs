@@ -60,7 +60,7 @@ pub(crate) async fn long_query(backend: &mut Backend, text: &str, client: &mut i
     }
     backend.core.analytics.discard(statements);
     if done.is_ok() {
-        done = protocol::end_implicit_transaction(backend, client).await.map_err(Failure::from);
+        done = protocol::end_implicit_transaction(backend, client).await;
     }
     if matches!(done, Err(Failure::Move)) {
         backend.session_state.get_mut().movement.statements_done = completed;

@@ -22,7 +22,7 @@ use cairn_sql_types::user::UserKind;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, io, large};
 
 use crate::local::objects::{self, StatementImage};
-use crate::local::statements;
+use crate::local::{reader, statements};
 use crate::session::Session;
 use crate::state::SessionStateExt;
 use crate::{dispatch, replan};
@@ -203,42 +203,46 @@ fn charge_named(backend: &Backend, name: &str, bytes: impl FnOnce() -> usize) ->
     Ok(charge)
 }
 
-/// Charges the memory of a prepared statement. Its copies on coordinators are free, because they can outlive it.
+/// Charges the memory of a prepared statement. Its copies on other cores are free, because they can outlive it.
 #[inline]
 pub(crate) fn charge_statement(backend: &Backend, name: &str, prepared: &Prepared) -> Result<MemoryCharge, SqlError> {
-    match backend.mobility {
-        Mobility::OnCoordinator => Ok(MemoryCharge::default()),
-        _ => charge_named(backend, name, || prepared.text.len() * BYTES_PER_TEXT_BYTE),
+    match backend.mobility == Mobility::OnCoordinator || backend.repeats_failures() {
+        true => Ok(MemoryCharge::default()),
+        false => charge_named(backend, name, || prepared.text.len() * BYTES_PER_TEXT_BYTE),
     }
 }
 
-/// Fails with a move request if the session is on a coordinator that may not answer this Parse.
+/// Fails with a move request if the session is on a coordinator or reader core that may not answer this Parse.
 #[inline]
 pub(crate) fn admit_parse(backend: &mut Backend, name: &str, prepared: &Prepared) -> Result<(), SqlError> {
-    let is_admitted = backend.mobility != Mobility::OnCoordinator
-        || coordinator_may_store(backend, name) && statements::may_parse(backend, prepared);
+    let is_admitted = match backend.mobility {
+        Mobility::OnCoordinator => copy_may_store(backend, name) && statements::may_parse(backend, prepared),
+        _ if reader::number(backend).is_none() => true,
+        _ => copy_may_store(backend, name) && reader::may_parse(backend, prepared),
+    };
     if is_admitted { Ok(()) } else { Err(move_request()) }
 }
 
 /// Like [`admit_parse`], for a Bind.
 #[inline]
 pub(crate) fn admit_bind(backend: &Backend, portal: &str, statement: &NamedStatement) -> Result<(), SqlError> {
-    let is_admitted = backend.mobility != Mobility::OnCoordinator || coordinator_may_bind(backend, portal, statement);
+    let is_copy = backend.mobility == Mobility::OnCoordinator || reader::number(backend).is_some();
+    let is_admitted = !is_copy || copy_may_bind(backend, portal, statement);
     if is_admitted { Ok(()) } else { Err(move_request()) }
 }
 
-/// Returns whether a shard's coordinator may create an object. The catalog shard enforces the limits.
-pub(crate) fn coordinator_may_store(backend: &Backend, name: &str) -> bool {
+/// Returns whether a session's copy may create an object. The catalog shard enforces the limits.
+pub(crate) fn copy_may_store(backend: &Backend, name: &str) -> bool {
     name.is_empty() || objects::has_room(backend) && !quota::has_memory_limit(backend)
 }
 
-/// Returns whether a shard's coordinator may create a portal. The checks of a domain can call any function.
-fn coordinator_may_bind(backend: &Backend, portal: &str, statement: &NamedStatement) -> bool {
+/// Returns whether a session's copy may create a portal. The checks of a domain can call any function.
+fn copy_may_bind(backend: &Backend, portal: &str, statement: &NamedStatement) -> bool {
     let has_no_checks = |ty: &Type| {
         let element = ty.id.element().unwrap_or(ty.id);
         ty.said.domain.is_none() && element.user_kind().is_none_or(|kind| kind == UserKind::Enum)
     };
-    coordinator_may_store(backend, portal) && statement.params.iter().all(has_no_checks)
+    copy_may_store(backend, portal) && statement.params.iter().all(has_no_checks)
 }
 
 pub(crate) fn new_named_statement(

@@ -23,7 +23,7 @@ use cairn_sql_exec::transaction::{control, deferred, deferred_triggers};
 use cairn_sql_parser::{parse, with_escapes};
 use cairn_sql_types::Datum;
 
-use crate::local::{departure, statements};
+use crate::local::{departure, reader, reader_policy, statements};
 use crate::long_messages::{self, LONG_BYTES};
 use crate::portal::{NamedStatement, Portal, PortalState, no_portal};
 use crate::session::Session;
@@ -54,7 +54,7 @@ impl Session {
             && let Some(ParameterizedStatement { prepared, params }) = prepare::lookup_simple_query(backend, text)
         {
             run_simple(backend, text, prepared, &params, true, client).await?;
-            return Ok(end_implicit_transaction(backend, client).await?);
+            return end_implicit_transaction(backend, client).await;
         }
         let mobility = backend.mobility;
         let done = parse_and_run(backend, text, client).await;
@@ -86,7 +86,7 @@ impl Session {
                 let prepared = replan::revalidate_statement(backend, &statement);
                 activity::report_active(backend, &prepared.text);
                 let options = ResultOptions { formats: &formats, rows_max, describe: false, alone: last };
-                let completed = if is_for_coordinator(backend, &prepared, &params, options) {
+                let completed = if may_move(backend, &prepared, &params, options) {
                     match statements::run(backend, &prepared, &params, options, client).await {
                         Err(Failure::Move) => {
                             if let Some(portal) = backend.session_state.get_mut().portals.get_mut(name) {
@@ -174,13 +174,17 @@ impl Session {
 /// Runs a Query message that has no cached plan, except for the statements that have run on another core. It may pin
 /// the session to the catalog shard.
 async fn parse_and_run(backend: &mut Backend, text: &str, client: &mut impl Client) -> Result<(), Failure> {
-    let is_on_coordinator = backend.mobility == Mobility::OnCoordinator;
+    let is_on_reader = reader::number(backend).is_some();
+    let is_copy = is_on_reader || backend.mobility == Mobility::OnCoordinator;
     if text.len() > LONG_BYTES {
+        if is_on_reader {
+            return Err(Failure::Move);
+        }
         departure::pin(backend);
         return long_messages::long_query(backend, text, client).await;
     }
     let mut done = std::mem::take(&mut backend.session_state.get_mut().movement.statements_done);
-    let statements = parse(text)?;
+    let statements = parse(text).map_err(|error| if is_on_reader { Failure::Move } else { Failure::from(error) })?;
     if statements.is_empty() {
         client.empty_query();
         return Ok(());
@@ -188,7 +192,7 @@ async fn parse_and_run(backend: &mut Backend, text: &str, client: &mut impl Clie
     let alone = statements.len() == 1;
     let run_rest = async {
         while let Some(statement) = statements.get(done) {
-            let prepared = match is_on_coordinator {
+            let prepared = match is_copy {
                 // The catalog shard reports the error, and audits it.
                 true => prepare::bind_simple(backend, statement).map_err(|_| Failure::Move)?,
                 false => {
@@ -203,7 +207,7 @@ async fn parse_and_run(backend: &mut Backend, text: &str, client: &mut impl Clie
             departure::pin_after_work(backend);
             done += 1;
         }
-        Ok(end_implicit_transaction(backend, client).await?)
+        end_implicit_transaction(backend, client).await
     };
     let result = run_rest.await;
     if matches!(&result, Err(Failure::Move)) {
@@ -212,17 +216,15 @@ async fn parse_and_run(backend: &mut Backend, text: &str, client: &mut impl Clie
     result
 }
 
-/// Returns whether a client's statement must not take the general path, because the session is on a shard's
-/// coordinator or leaves for one.
+/// Returns whether a client's statement must not take the general path, because the session is on another core or
+/// leaves for a shard's coordinator.
 #[inline]
-fn is_for_coordinator(
-    backend: &mut Backend,
-    prepared: &Prepared,
-    params: &[Datum],
-    options: ResultOptions<'_>,
-) -> bool {
+fn may_move(backend: &mut Backend, prepared: &Prepared, params: &[Datum], options: ResultOptions<'_>) -> bool {
+    if !backend.core.is_reader() {
+        reader_policy::record_statement(backend, prepared, options);
+    }
     match backend.mobility {
-        Mobility::Fixed => false,
+        Mobility::Fixed => reader::number(backend).is_some(),
         Mobility::OnCatalogShard => departure::should_leave(backend, prepared, params, options),
         Mobility::OnCoordinator => true,
     }
@@ -243,7 +245,7 @@ pub(crate) async fn run_simple(
     let formats = Formats::default();
     let options = ResultOptions { formats: &formats, rows_max: None, describe: true, alone };
     let mark = client.mark();
-    let completed = if is_for_coordinator(backend, &prepared, params, options) {
+    let completed = if may_move(backend, &prepared, params, options) {
         statements::run(backend, &prepared, params, options, client).await?
     } else if let Some(completed) = try_point_read(backend, &prepared, params, options, client) {
         completed
@@ -270,12 +272,12 @@ pub(crate) async fn run_simple(
     }
     // Commit a single statement before completing it. Its output is still buffered, and is discarded if the commit
     // fails.
-    if alone && let Err(error) = end_implicit_transaction(backend, client).await {
+    if alone && let Err(failure) = end_implicit_transaction(backend, client).await {
         // As for a local constraint, the output precedes the violation of a deferred one on another replica set.
-        if !error.state().as_str().starts_with("23") {
+        if !matches!(&failure, Failure::Sql(error) if error.state().as_str().starts_with("23")) {
             client.rewind(mark);
         }
-        return Err(error.into());
+        return Err(failure);
     }
     cumulative::record(backend, &prepared, text, cumulative::rows_of(&completed, None), alone);
     match completed {
@@ -305,17 +307,14 @@ pub(crate) fn try_point_read(
 }
 
 /// Commits the implicit transaction, at the end of a Query message or at Sync.
-pub(crate) async fn end_implicit_transaction(
-    backend: &mut Backend,
-    client: &mut impl Client,
-) -> Result<(), cairn_sql_types::SqlError> {
+pub(crate) async fn end_implicit_transaction(backend: &mut Backend, client: &mut impl Client) -> Result<(), Failure> {
     backend.end_pipeline();
     match &backend.state {
-        TransactionState::Implicit(active) if active.is_plain_read => control::commit_plain_read(backend).await,
+        TransactionState::Implicit(active) if active.is_plain_read => Ok(control::commit_plain_read(backend).await?),
         TransactionState::Implicit(_) if backend.mobility == Mobility::OnCoordinator => {
             statements::commit_implicit(backend, client).await
         }
-        TransactionState::Implicit(_) => control::commit_transaction(backend, client).await,
+        TransactionState::Implicit(_) => Ok(control::commit_transaction(backend, client).await?),
         _ => Ok(()),
     }
 }

@@ -151,12 +151,9 @@ impl Session {
         savepoints::wait_for_rollbacks(&mut self.backend.remote_state).await;
     }
 
-    /// Counts an error that is sent to the client. A reader core counts none, because the primary core repeats the
-    /// statement.
+    /// Counts an error that is sent to the client.
     pub fn count_error(&self, error: &SqlError) {
-        if !self.backend.repeats_failures() {
-            self.backend.statistics.count_error(error);
-        }
+        self.backend.statistics.count_error(error);
     }
 
     /// Replaces the type markers in an error. Call it while the failed transaction still has its catalog.

@@ -16,7 +16,7 @@ use crate::stream::{DetachedStream, Stream};
 /// The initial size of each buffer. The input buffer grows to fit the largest message.
 const READ_BYTES: usize = 16 << 10;
 /// A long result is sent whenever this much output has accumulated.
-const FLUSH_BYTES: usize = 64 << 10;
+pub(crate) const FLUSH_BYTES: usize = 64 << 10;
 /// The input buffer grows to at most this multiple of the bytes actually received.
 const GROWTH_FACTOR_MAX: usize = 64;
 /// An empty buffer shrinks to this capacity.
@@ -93,11 +93,10 @@ impl Buffered {
         self.stop_relay().await.map(drop)
     }
 
-    /// Detaches the socket and the buffers. Only a database without a lease has cores to move them to.
+    /// Detaches the socket and the buffers. The lease stays, and applies to the unsent output that returns.
     pub(crate) fn take_all(&mut self) -> io::Result<DetachedBuffers> {
-        let Self { stream, input, consumed, output, sent, standing, can_roll_back, .. } =
-            std::mem::replace(self, Self::detached());
-        assert!(standing.is_none(), "a replicated database has no per-core shards");
+        let empty = Self { standing: self.standing.take(), holds_output: self.holds_output, ..Self::detached() };
+        let Self { stream, input, consumed, output, sent, can_roll_back, .. } = std::mem::replace(self, empty);
         Ok(DetachedBuffers {
             socket: stream.detach()?,
             input: (input, consumed),
@@ -119,14 +118,10 @@ impl Buffered {
         self.consumed == self.input.len() && self.output.is_empty()
     }
 
-    /// Detaches the socket, until [`Self::restore_socket`] returns it.
-    pub(crate) fn take_socket(&mut self) -> io::Result<DetachedStream> {
-        std::mem::replace(&mut self.stream, Stream::Elsewhere).detach()
-    }
-
     /// Moves the socket to another core, which relays its bytes.
     pub(crate) fn start_relay(&mut self, channel: &UnboundedSender<OffloadTask>) -> io::Result<()> {
-        self.stream = Stream::Carried(Box::new(RelayedStream::start_relay(self.take_socket()?, channel)?));
+        let socket = std::mem::replace(&mut self.stream, Stream::Elsewhere).detach()?;
+        self.stream = Stream::Carried(Box::new(RelayedStream::start_relay(socket, channel)?));
         Ok(())
     }
 
@@ -141,19 +136,6 @@ impl Buffered {
             return Ok(!input.is_empty());
         }
         Ok(false)
-    }
-
-    /// Reattaches the socket, together with the input that the other core did not process.
-    pub(crate) fn restore_socket(&mut self, socket: DetachedStream, input: Vec<u8>) -> io::Result<()> {
-        self.stream = Stream::attach(socket)?;
-        (self.input, self.consumed) = (input, 0);
-        Ok(())
-    }
-
-    /// Detaches the socket from this core, and returns it with the unprocessed input.
-    pub(crate) fn detach(mut self) -> io::Result<(DetachedStream, Vec<u8>)> {
-        self.input.drain(..self.consumed);
-        Ok((self.stream.detach()?, self.input))
     }
 
     /// Returns the current input and output positions, for [`Self::roll_back_to`].

@@ -4,6 +4,7 @@ mod accepted;
 mod delegate;
 mod messages;
 mod moves;
+mod reader;
 mod replication;
 
 use std::io;
@@ -17,7 +18,7 @@ use cairn_sql_session::replication::{ReplicationConnection, connect};
 use cairn_sql_session::{CancelFlag, FailedMessage, Severity, Termination};
 use cairn_sql_session::{ConnectInfo, Core, Failure, LONG_BYTES, Origin, Session};
 use cairn_sql_types::large::is_offloaded;
-use cairn_sql_types::{SqlError, SqlState, TypeId};
+use cairn_sql_types::{SqlError, SqlState};
 use tokio_rustls::TlsAcceptor;
 
 use self::accepted::DelegateHandle;
@@ -34,7 +35,7 @@ use crate::cluster::link::CatalogLink;
 use crate::encoding::{incoming, outgoing};
 use crate::handshake::{Outcome, StartupParameters, handshake};
 use crate::login::{Login, LoginServices};
-use crate::reader_core::{READS_BEFORE_OFFLOAD, ReaderCores, ReturnedSession, offload_session};
+use crate::reader_core::{ReaderCores, ReaderLink};
 use crate::response_signal::ResponseSignal;
 use crate::responses::Responses;
 use crate::shard_coordinator::CoordinatorLink;
@@ -259,15 +260,13 @@ pub(crate) struct Connection {
     keepalive: [u32; 3],
     /// The number of the session's commits whose responses have been sent or proven valid.
     commits: u64,
-    /// Whether an error was sent to the client.
-    failed: bool,
     /// The cores to which the session or its socket I/O may be offloaded.
     hosts: Option<Rc<ReaderCores>>,
     /// Whether the session must stay on the primary core.
     stays_on_primary: bool,
     /// The core chosen for this session's reads. It is chosen only once: with repeated choices, every session would end
     /// up on the primary core and stay there.
-    reader_core: Option<usize>,
+    reader: Option<ReaderLink>,
     /// The coordinators of per-core shards, if this is an original session that may move to them.
     coordinators: Option<CoordinatorLink>,
     /// The message that has failed with a move request, and that the next core processes first.
@@ -308,83 +307,14 @@ impl Connection {
             attention,
             keepalive,
             commits: 0,
-            failed: false,
             hosts: None,
             stays_on_primary: false,
-            reader_core: None,
+            reader: None,
             coordinators: None,
             interrupted: None,
             step_start: (0, 0),
             replication: None,
         }
-    }
-
-    /// Creates the connection of an offloaded read-only session.
-    pub(crate) fn offloaded(mut buffered: Buffered, session: Session) -> Self {
-        buffered.holds_output = true;
-        Self { keepalive: session.keepalive(), ..Self::new(buffered, session, Rc::default()) }
-    }
-
-    pub(crate) fn into_buffered(self) -> Buffered {
-        self.buffered
-    }
-
-    /// Processes buffered messages until `end` bytes of input remain. Returns `false` if one failed or cannot be
-    /// handled by an offloaded session.
-    pub(crate) async fn process_until(&mut self, end: usize) -> Result<bool, ConnectionError> {
-        while self.buffered.pending().len() > end && !self.failed {
-            match self.step()? {
-                Some(Action::Simple(text)) => self.simple(&text).await?,
-                Some(Action::Execute { portal, rows_max, last }) => self.execute(&portal, rows_max, last).await?,
-                Some(Action::Sync) if self.try_sync() => {}
-                Some(Action::Sync) => self.sync().await?,
-                _ => return Ok(false),
-            }
-        }
-        Ok(!self.failed)
-    }
-
-    /// Moves a session that has only been reading to a reader core, and waits until it returns. Returns `true` if there
-    /// may be new input to process.
-    async fn run_on_reader_core(&mut self) -> Result<bool, ConnectionError> {
-        if self.session.reads_in_a_row() < READS_BEFORE_OFFLOAD || self.stays_on_primary || self.hosts.is_none() {
-            return Ok(false);
-        }
-        if self.buffered.stop_relay().await? {
-            return Ok(true);
-        }
-        // A partial message may be buffered.
-        let Some(hosts) = self.hosts.clone().filter(|_| self.buffered.is_idle()) else { return Ok(false) };
-        let core = *self.reader_core.get_or_insert_with(|| hosts.choose());
-        let Some(channel) = hosts.channel(core).filter(|_| self.buffered.stream().can_detach()) else {
-            self.stays_on_primary = true;
-            return Ok(false);
-        };
-        let Some(state) = self.session.export_state() else { return Ok(false) };
-        let socket = self.buffered.take_socket()?;
-        let ReturnedSession { socket, input, statements, reads, needs_primary } =
-            offload_session(channel, socket, state).await?;
-        self.buffered.restore_socket(socket, input)?;
-        self.session.resume_on_primary(reads);
-        if needs_primary && reads < READS_BEFORE_OFFLOAD.into() {
-            // Otherwise the session would keep moving between the cores.
-            self.stays_on_primary = true;
-        }
-        for (name, message) in statements {
-            self.session.close_statement(&name);
-            let parse = message.as_deref().and_then(|message| frontend::next(message).ok()?);
-            if let Some(Ok(Frontend::Parse { query, types, .. })) = parse.map(|frame| frame.decode()) {
-                // Repeat the reader core's Parse. If it now fails because of DDL, the statement's next use reports an
-                // error.
-                let done = self.session.parse(&name, query, &types.iter().map(TypeId).collect::<Vec<_>>());
-                if let (Err(error), Some(message)) = (done, message)
-                    && is_offloaded(&error)
-                {
-                    let _ = long(&mut self.session, &Arc::new(message)).await;
-                }
-            }
-        }
-        Ok(true)
     }
 
     /// Starts or stops socket I/O offload, following the current policy. Returns whether input came back with the
@@ -421,8 +351,12 @@ impl Connection {
                 None => {
                     self.flush_before_waiting().await?;
                     self.commits = self.session.proof().commits;
-                    let has_input = self.run_on_reader_core().await? || self.update_io_offload().await?;
-                    if !has_input && !self.wait_for_bytes().await? {
+                    let is_open = match self.wants_reader_core() {
+                        false => self.update_io_offload().await? || self.wait_for_bytes().await?,
+                        true if self.session.in_block() => self.wait_for_bytes().await?,
+                        true => Box::pin(self.visit_reader_core()).await?,
+                    };
+                    if !is_open {
                         return Ok(());
                     }
                 }
@@ -513,8 +447,8 @@ impl Connection {
                 Ok(Frontend::Password(_)) => return Err(ProtocolError::UnknownType(frame.kind).into()),
                 Ok(Frontend::FunctionCall(_)) => Ok(Some(Action::Call(pending[..length].to_vec()))),
                 Ok(other) => match extended(&mut self.session, other, output) {
-                    // A coordinator's errors may be due to what it lacks. The message has had no effect.
-                    Err(_) if self.session.is_on_coordinator() => return Ok(Some(Action::HandOver)),
+                    // A copy's errors may be due to what it lacks. The message has had no effect.
+                    Err(_) if self.session.is_copy() => return Ok(Some(Action::HandOver)),
                     Err(error) if is_offloaded(&error) => Ok(Some(Action::Long(frame.to_message()))),
                     done => done.map(|()| None).inspect_err(|error| audit_error(&mut self.session, &frame, error)),
                 },
@@ -541,7 +475,7 @@ impl Connection {
         }
         let mut responses = Responses::new(&mut self.buffered, &self.session);
         let outcome = self.session.simple_query(text, &mut responses).await;
-        if let Err(Failure::Move) = outcome {
+        if let Err(Failure::Move | Failure::RetryOnPrimary) = outcome {
             self.interrupted = Some(Action::Simple(text.to_owned()));
             return Ok(());
         } else if let Err(Failure::Sql(error)) = &outcome {
@@ -562,7 +496,7 @@ impl Connection {
         let limit = u64::try_from(rows_max).ok().filter(|rows| *rows > 0);
         let outcome = self.session.execute(portal, limit, last, &mut responses).await;
         if let Err(failure) = &outcome {
-            if let Failure::Move = failure {
+            if let Failure::Move | Failure::RetryOnPrimary = failure {
                 self.interrupted = Some(Action::Execute { portal: portal.to_owned(), rows_max, last });
                 return Ok(());
             }
@@ -648,7 +582,6 @@ impl Connection {
         match outcome {
             Ok(()) => Ok(()),
             Err(Failure::Sql(error)) if error.fields().fatal => Err(ConnectionError::Fatal(error)),
-            // A reader core discards the output of a failed batch, and passes the batch to the primary core.
             Err(failure @ (Failure::Sql(_) | Failure::Move | Failure::RetryOnPrimary)) => {
                 self.fail(&failure.into());
                 Ok(())
@@ -661,7 +594,9 @@ impl Connection {
     }
 
     fn fail(&mut self, error: &SqlError) {
-        self.failed = true;
+        if error.state() == SqlState::SERIALIZATION_FAILURE {
+            self.session.postpone_reader_visit();
+        }
         let cause = self.session.take_move_error().filter(|_| error.state() == SqlState::IN_FAILED_SQL_TRANSACTION);
         let error = cause.as_ref().unwrap_or(error);
         self.session.audit_error(FailedMessage::Other, error);

@@ -28,7 +28,7 @@
 //!    passwords.
 //! 2. `connection`: the message loop. `buffer` holds its input and output, and `responses` encodes results.
 //! 3. `cancel`: the session limit and cancel requests.
-//! 4. `reader_core` and `io_offload`: moving read-only sessions and socket I/O off the primary core.
+//! 4. `reader_core`, `connection::reader` and `io_offload`: moving reads and socket I/O off the primary core.
 //! 5. `shard_coordinator` and `connection::moves`: moving connections to the cores of per-core shards.
 //! 6. `cluster`: sessions on the instance that has accepted them, and their hand-over to the catalog leader.
 

@@ -1,43 +1,30 @@
-//! Offloading of read-only sessions to reader cores.
+//! The tasks that run client connections on reader cores.
 //!
 //! ```text
-//!   primary core                        reader core
-//!   Connection --- OffloadedSession --> runs one batch at a time: a simple query, or the messages up to a Sync
-//!      ^ waits                             |
-//!      +---------- ReturnedSession --------+  the socket and the unprocessed input
+//!   primary core                         reader core
+//!   Connection --- MovingConnection ---> the session's copy: reads, and blocks until their first write
+//!      ^ sleeps                             |
+//!      +---------- MovingConnection --------+  with the open transaction and the interrupted message
 //! ```
-//! A reader core runs each batch at one snapshot and without waiting. Otherwise it discards the output and returns the
-//! session, and the primary core runs the batch again. The only exception is a statement on the single-shard fast path,
-//! for which it waits. The socket moves with the session, so an offloaded session costs the primary core nothing.
+//! The socket moves with the session, so its statements cost the primary core nothing. The copy waits for the session's
+//! next visit, which then opens and prepares nothing.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
 use std::io;
-use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
 
-use cairn_sql_protocol::frontend::{self, Frontend};
-use cairn_sql_session::{CatalogSnapshot, Core, Session, SessionState, SnapshotGuard};
-use cairn_sql_types::SqlError;
+use cairn_sql_session::{CatalogSnapshot, Core, ReaderCore};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::ErasedFuture;
-use crate::buffer::Buffered;
-use crate::connection::Connection;
+use crate::connection::{Connection, MovingConnection};
 use crate::io_offload::{RelayTask, relay};
 use crate::shard_coordinator::Coordinators;
-use crate::stream::{DetachedStream, Stream};
-
-/// A session may be offloaded after this many consecutive plain reads.
-pub(crate) const READS_BEFORE_OFFLOAD: u32 = 256;
-/// A session returns to the primary core if an incomplete batch grows beyond this.
-const BATCH_BYTES_MAX: usize = 64 << 10;
 
 /// Work that the primary core sends to a reader core.
 pub enum OffloadTask {
-    /// A read-only session to run.
+    /// A session to run.
     Session(Box<OffloadedSession>),
     /// A socket to relay.
     Connection(RelayTask),
@@ -45,25 +32,12 @@ pub enum OffloadTask {
 
 /// A session's socket and state, on their way to a reader core.
 pub struct OffloadedSession {
-    socket: DetachedStream,
-    state: SessionState,
-    back: oneshot::Sender<ReturnedSession>,
+    connection: Box<MovingConnection>,
+    back: oneshot::Sender<(Box<MovingConnection>, Option<IdleCopy>)>,
 }
 
-/// A session that a reader core has returned.
-pub(crate) struct ReturnedSession {
-    pub(crate) socket: DetachedStream,
-    /// The input that the reader core did not process.
-    pub(crate) input: Vec<u8>,
-    /// The prepared statements created or closed on the reader core.
-    pub(crate) statements: Statements,
-    pub(crate) reads: u64,
-    /// Whether the next batch can never run on a reader core, as opposed to a temporary obstacle such as DDL.
-    pub(crate) needs_primary: bool,
-}
-
-/// The Parse message of each prepared statement by name, or `None` if it was closed.
-pub(crate) type Statements = BTreeMap<String, Option<Vec<u8>>>;
+/// The channel on which a session's copy receives its next visit. Dropping it closes the copy.
+type IdleCopy = oneshot::Sender<OffloadedSession>;
 
 /// The primary core's handles to the reader cores.
 #[derive(Debug)]
@@ -101,14 +75,10 @@ impl ReaderCores {
         &self.channels[self.next.get() % self.channels.len()]
     }
 
-    /// Chooses the core for a read-only session, round-robin. 0 is the primary core.
-    pub(crate) fn choose(&self) -> usize {
-        self.next.replace((self.next.get() + 1) % (self.channels.len() + 1))
-    }
-
-    /// Returns the channel of a chosen core, or `None` for the primary core.
-    pub(crate) fn channel(&self, core: usize) -> Option<&mpsc::UnboundedSender<OffloadTask>> {
-        core.checked_sub(1).map(|channel| &self.channels[channel])
+    /// Chooses the core for a session's reads, round-robin. Returns `None` for the primary core.
+    pub(crate) fn choose(&self) -> Option<ReaderLink> {
+        let core = self.next.replace((self.next.get() + 1) % (self.channels.len() + 1));
+        Some(ReaderLink { channel: self.channels[core.checked_sub(1)?].clone(), copy: None })
     }
 }
 
@@ -117,17 +87,28 @@ pub(crate) fn core_stopped() -> io::Error {
     io::Error::new(io::ErrorKind::ConnectionAborted, "the reader core has stopped")
 }
 
-/// Sends a session to a reader core and waits until it returns.
-pub(crate) async fn offload_session(
-    channel: &mpsc::UnboundedSender<OffloadTask>,
-    socket: DetachedStream,
-    state: SessionState,
-) -> io::Result<ReturnedSession> {
-    let (back, returned) = oneshot::channel();
-    channel
-        .send(OffloadTask::Session(Box::new(OffloadedSession { socket, state, back })))
-        .map_err(|_| core_stopped())?;
-    returned.await.map_err(|_| core_stopped())
+/// An original session's handle to its reader core.
+pub(crate) struct ReaderLink {
+    channel: mpsc::UnboundedSender<OffloadTask>,
+    copy: Option<IdleCopy>,
+}
+
+impl ReaderLink {
+    pub(crate) async fn send_and_wait(
+        &mut self,
+        connection: Box<MovingConnection>,
+    ) -> io::Result<Box<MovingConnection>> {
+        let (back, returned) = oneshot::channel();
+        let visit = OffloadedSession { connection, back };
+        // If the reader core has stopped, `back` is dropped.
+        match self.copy.take() {
+            Some(copy) => drop(copy.send(visit)),
+            None => drop(self.channel.send(OffloadTask::Session(Box::new(visit)))),
+        }
+        let (connection, copy) = returned.await.map_err(|_| core_stopped())?;
+        self.copy = copy;
+        Ok(connection)
+    }
 }
 
 /// Runs offloaded tasks until the channel closes. `number` identifies this reader core.
@@ -150,7 +131,7 @@ fn reader_core_future(
     mut tasks: mpsc::UnboundedReceiver<OffloadTask>,
 ) -> ErasedFuture<'static, ()> {
     Box::pin(async move {
-        let host = Rc::new(ReaderCore { core, shared, may_answer, number, catalog_version: Cell::new(0) });
+        let host = Rc::new(Reader { core: ReaderCore::new(core, shared, number), may_answer });
         while let Some(task) = tasks.recv().await {
             let host = host.clone();
             match task {
@@ -161,130 +142,32 @@ fn reader_core_future(
     })
 }
 
-struct ReaderCore {
-    core: Rc<Core>,
-    shared: Arc<CatalogSnapshot>,
+/// What the connections on one reader core share.
+pub(crate) struct Reader {
+    pub(crate) core: ReaderCore,
     /// Checks the leader lease. It is called after reading, because the process may have been paused before the read.
-    may_answer: Box<dyn Fn() -> bool>,
-    number: usize,
-    /// The version of the catalog that this core has loaded.
-    catalog_version: Cell<u64>,
+    pub(crate) may_answer: Box<dyn Fn() -> bool>,
 }
 
-impl ReaderCore {
-    async fn serve(&self, OffloadedSession { socket, state, back }: OffloadedSession) {
-        // On failure, dropping `back` reports the lost connection to the primary core.
-        let Ok(stream) = Stream::attach(socket) else { return };
-        let mut buffered = Buffered::new(stream);
-        let (mut statements, mut reads, mut needs_primary) = (Statements::new(), 0, false);
-        match self.unpack(state) {
-            Some(Ok(session)) => {
-                let mut connection = Connection::offloaded(buffered, session);
-                while let Some(batch) = next_batch(&mut connection).await {
-                    let answered = self.answer(&mut connection, &batch);
-                    if answered != Some(true) {
-                        needs_primary = answered.is_some();
-                        break;
-                    }
-                    reads += 1;
-                    record_statements(connection.buffered.last_consumed(batch.length), batch.prepares, &mut statements);
-                }
-                buffered = connection.into_buffered();
-                // If this fails, the primary core will find the connection closed.
-                let _ = buffered.flush().await;
-            }
-            Some(Err(_)) => needs_primary = true,
-            None => {}
-        }
-        if let Ok((socket, input)) = buffered.detach() {
-            // The primary core may have terminated the session in the meantime.
-            let _ = back.send(ReturnedSession { socket, input, statements, reads, needs_primary });
-        }
-    }
-
-    fn unpack(&self, state: SessionState) -> Option<Result<Session, SqlError>> {
-        self.begin_snapshot()?;
-        let session = Session::import_state(&self.core, state);
-        self.shared.tide.release(self.number);
-        Some(session)
-    }
-
-    /// Takes a snapshot at the read watermark, which the caller must release. Returns `None` while reads are suspended.
-    fn begin_snapshot(&self) -> Option<SnapshotGuard> {
-        let look = self.shared.tide.acquire(self.number)?;
-        let catalog_changed = self.catalog_version.replace(look.era) != look.era;
-        self.core.set_read_snapshot(look, catalog_changed, &self.shared);
-        Some(look)
-    }
-
-    /// Runs a batch at one snapshot. Returns `Some(true)` if it was answered, `Some(false)` if it needs the primary
-    /// core, and `None` after a temporary obstacle. In the last two cases it had no effect.
-    fn answer(&self, connection: &mut Connection, batch: &Batch) -> Option<bool> {
-        let look = self.begin_snapshot()?;
-        let watermark = &self.shared.tide;
-        let begun = connection.buffered.mark();
-        let end = connection.buffered.pending().len() - batch.length;
-        let answered = {
-            let mut work = pin!(connection.process_until(end));
-            let done = work.as_mut().poll(&mut Context::from_waker(Waker::noop()));
-            let is_valid = watermark.is_valid(look) && (self.may_answer)();
-            watermark.release(self.number);
-            is_valid.then_some(matches!(done, Poll::Ready(Ok(true))))
+impl Reader {
+    /// Opens a copy of a session, and serves this visit and the following ones in it.
+    async fn serve(&self, mut visit: OffloadedSession) {
+        let Some(copy) = self.core.new_copy(&visit.connection.session) else {
+            return drop(visit.back.send((visit.connection, None)));
         };
-        if answered != Some(true) {
-            connection.buffered.roll_back_to(begun);
-        }
-        answered
-    }
-}
-
-/// A simple query, or the messages up to and including a Sync.
-struct Batch {
-    length: usize,
-    /// Whether it may create or close prepared statements.
-    prepares: bool,
-}
-
-/// Waits for a complete batch. Returns `None` if the primary core must handle the input or the end of the connection.
-async fn next_batch(connection: &mut Connection) -> Option<Batch> {
-    loop {
-        let pending = connection.buffered.pending();
-        let mut batch = Batch { length: 0, prepares: false };
-        while let Some(frame) = frontend::next(&pending[batch.length..]).ok()? {
-            batch.length += frame.length;
-            match frame.kind {
-                b'S' => return Some(batch),
-                b'Q' => return Some(Batch { prepares: true, ..batch }),
-                b'P' | b'C' => batch.prepares = true,
-                b'B' | b'D' | b'E' => {}
-                _ => return None,
+        let mut copy = Connection::for_copy(copy, Rc::default());
+        copy.buffered.holds_output = true;
+        loop {
+            let OffloadedSession { mut connection, back } = visit;
+            if self.core.update_copy(&connection.session, &mut copy.session) {
+                // On failure, dropping `back` reports the lost connection to the primary core.
+                let Ok(served) = copy.serve_on_reader(self, connection).await else { return };
+                connection = served;
             }
+            let (idle, next) = oneshot::channel();
+            drop(back.send((connection, Some(idle))));
+            let Ok(next) = next.await else { return };
+            visit = next;
         }
-        if pending.len() > BATCH_BYTES_MAX {
-            return None;
-        }
-        connection.buffered.flush().await.ok()?;
-        if !connection.wait_for_bytes().await.ok()? {
-            return None;
-        }
-    }
-}
-
-/// Records the prepared statements that a batch created or closed.
-fn record_statements(messages: &[u8], prepares: bool, statements: &mut Statements) {
-    let mut rest = if prepares { messages } else { &[] };
-    while let Ok(Some(frame)) = frontend::next(rest) {
-        let (message, behind) = rest.split_at(frame.length);
-        match frame.decode() {
-            Ok(Frontend::Parse { name, .. }) => match statements.get_mut(name) {
-                Some(Some(known)) if known == message => {}
-                Some(known) => *known = Some(message.to_vec()),
-                None => drop(statements.insert(name.to_owned(), Some(message.to_vec()))),
-            },
-            Ok(Frontend::Close { statement: true, name }) => drop(statements.insert(name.to_owned(), None)),
-            Ok(Frontend::Query(_)) => drop(statements.insert(String::new(), None)),
-            _ => {}
-        }
-        rest = behind;
     }
 }

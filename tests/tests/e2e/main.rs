@@ -104,6 +104,7 @@ mod quotas;
 mod random_queries;
 mod read_csv;
 mod read_parquet;
+mod reader_blocks;
 mod rebalancing;
 mod redis;
 mod reindex;

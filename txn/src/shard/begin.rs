@@ -283,6 +283,10 @@ impl Shard {
 
     fn forget_tracked(&mut self, at: Timestamp) {
         self.tracked.remove(at);
+        self.prune_window();
+    }
+
+    pub(super) fn prune_window(&mut self) {
         let pinned = self.shared_clock.oldest_pin().min(self.last.at);
         self.store.window.prune(self.tracked.oldest().map_or(pinned, |oldest| oldest.min(pinned)));
     }

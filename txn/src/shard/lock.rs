@@ -2,7 +2,7 @@
 
 use cairn_base::{SpaceId, fault};
 
-use super::Shard;
+use super::{Readers, Shard};
 use crate::error::{Conflict, TxnError};
 use crate::locks::{Acquired, Lock, LockMode, Request, Ticket, Wait};
 use crate::mode::Isolation;
@@ -46,6 +46,11 @@ impl Shard {
         assert!(state.statements > 0, "begin_statement comes before the first lock");
         if state.writes.created(space) {
             return Ok(Lock::Granted);
+        }
+        if mode == LockMode::Update
+            && let Some(table) = self.readers.table_of(space, key)
+        {
+            Readers::close_table(self, space, table);
         }
         let timeout = state.lock_timeout_nanos.filter(|_| wait == Wait::Wait);
         let deadline = timeout.map(|timeout| self.clock.monotonic_nanos().saturating_add(timeout));

@@ -44,6 +44,7 @@ mod pin;
 mod prepare;
 mod read;
 mod read_view;
+mod readers;
 mod replay;
 mod savepoint;
 mod shared;
@@ -63,6 +64,7 @@ pub use lock_status::{SeenLock, SeenLocks};
 pub use parts::Parts;
 pub use prepare::{Decision, PrepareDraft, PreparedAt, Proposal, Unfinished};
 pub use read_view::{ReadView, SuspendedStatement};
+pub use readers::Readers;
 pub use replay::ReplayError;
 
 /// The settings of a shard.
@@ -138,6 +140,7 @@ pub struct Shard {
     pins: pin::Pins,
     /// Set if reader cores read these engines too.
     read_watermark: Option<Arc<ReadWatermark>>,
+    readers: Readers,
     events: Vec<Event>,
     publisher: ChangePublisher,
     change_capture: Rc<change_capture::ChangeCapture>,
@@ -240,6 +243,7 @@ impl Shard {
             plain: ActiveSet::default(),
             pins: pin::Pins::default(),
             read_watermark: None,
+            readers: Readers::default(),
             events: Vec::new(),
             publisher: ChangePublisher::default(),
             change_capture: Rc::default(),
@@ -283,6 +287,7 @@ impl Shard {
         }
         self.locks.shed();
         Parts::prune(self);
+        Readers::update_horizon(self);
         History::advance(self);
         let now = self.clock.monotonic_nanos();
         self.locks.expire(now, &mut self.events);

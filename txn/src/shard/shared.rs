@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cairn_base::{LogIndex, Timestamp};
 
-use super::Shard;
+use super::{Readers, Shard};
 use crate::read_watermark::ReadWatermark;
 use crate::snapshots::Snapshot;
 
@@ -25,8 +25,8 @@ impl Shard {
         }
     }
 
-    /// Publishes the timestamp up to which reader cores can read. They do not read slow engines.
-    pub(super) fn publish_watermark(&self) {
+    /// Publishes the timestamps up to which reader cores can read the fast and the slow engines.
+    pub(super) fn publish_watermark(&mut self) {
         let Some(read_watermark) = &self.read_watermark else { return };
         let is_there = |(code, registered): (cairn_base::EngineCode, &crate::engines::Registered)| {
             registered.slow_apply || self.store.progress[usize::from(code.0)].away == LogIndex::ZERO
@@ -34,6 +34,10 @@ impl Shard {
         let whole = self.poisoned.is_none()
             && self.acknowledged.at == self.durable.at
             && self.store.engines.slots().all(is_there);
+        let unapplied = self.store.progress.iter().filter_map(|progress| progress.unapplied.front());
+        let applied = unapplied.map(|oldest| Timestamp(oldest.at.0 - 1)).fold(self.durable.at, Timestamp::min);
+        read_watermark.publish_slow_applied(applied);
         read_watermark.publish(whole.then_some(self.durable.at));
+        Readers::update_horizon(self);
     }
 }

@@ -4,7 +4,7 @@
 //!   primary core                                        reader core
 //!   session --- settings, prepared statements --------> offloaded session: plain reads from the engines
 //!      ^ sleeps                                            | any other statement, or any error
-//!      +-------------------------- returns and retries the statement
+//!      +-------------------------- returns with its transaction, and retries the statement
 //! ```
 //! A reader core needs no messages from the primary core. It reads at the published watermark, up to which all commits
 //! are applied, using a shared catalog snapshot ([`CatalogSnapshot`]). Reads are suspended during schema changes.
@@ -12,16 +12,21 @@
 
 use std::cell::Cell;
 use std::rc::Rc;
-use std::sync::atomic::{AtomicI64, AtomicU8, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
 
 use cairn_base::seam::Clock;
 use cairn_base::{CommitOutcome, EngineCode, LogIndex};
 use cairn_sql_analytics::Analytics;
+use cairn_sql_binder::Flags;
+use cairn_sql_binder::tree::Expr;
 use cairn_sql_catalog::shared::Shared;
+use cairn_sql_catalog::spaces::table_lock_key;
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_types::SqlError;
-use cairn_txn::{ReadWatermark, Shard, SnapshotGuard};
+use cairn_sql_types::kernel::{Body, Volatility};
+use cairn_txn::{ReadWatermark, ReaderTransaction, Readers, Shard, SnapshotGuard};
 use rustc_hash::FxHashMap;
 
 use crate::backend::Backend;
@@ -30,12 +35,29 @@ use crate::core::database::Database;
 use crate::core::gate::FastPathGate;
 use crate::core::standby::LoadedMetadata;
 use crate::core::{Core, CoreConfig, Runtime, initial_settings};
+use crate::execute::statements::is_plain_read;
 use crate::failure::Failure;
+use crate::functions::placement::needs_catalog_shard;
 use crate::layers::Layers;
 use crate::lease::cache::{CatalogCache, NEVER};
 use crate::lease::grantor;
 use crate::plan::prepared::Prepared;
 use crate::transaction::local_locks::LocalLocks;
+
+/// How long a reader core waits for a slow engine to apply the commits in a snapshot.
+const APPLY_WAIT_MAX: Duration = Duration::from_micros(250);
+
+/// The stable host functions that depend only on what a session's copy has.
+const SESSION_FUNCTIONS: [&str; 8] = [
+    "current_database",
+    "current_schema",
+    "current_schemas",
+    "current_setting",
+    "current_user",
+    "pg_backend_pid",
+    "session_user",
+    "version",
+];
 
 /// The catalog snapshot and read watermark that the primary core publishes to reader cores.
 #[derive(Debug)]
@@ -48,6 +70,8 @@ pub struct CatalogSnapshot {
     pub(crate) cache: Arc<CatalogCache>,
     published: Mutex<Catalogs>,
     schema_changes: AtomicU64,
+    /// Whether a transaction with several statements may run on a reader core.
+    pub(crate) allows_blocks: AtomicBool,
 }
 
 /// The catalogs of all databases, and the shared catalog.
@@ -60,8 +84,8 @@ pub(crate) struct Catalogs {
 impl CatalogSnapshot {
     /// Creates the snapshot of an instance that leases its catalog. It serves only a coordinator.
     pub(crate) fn leased() -> Self {
-        let (gate, cache, published, schema_changes) = Default::default();
-        Self { tide: Arc::new(ReadWatermark::new(0)), gate, cache, published, schema_changes }
+        let (gate, cache, published, schema_changes, allows_blocks) = Default::default();
+        Self { tide: Arc::new(ReadWatermark::new(0)), gate, cache, published, schema_changes, allows_blocks }
     }
 
     /// Returns the number of schema changes that have begun. Unlike the watermark's epoch, it does not change when a
@@ -95,6 +119,8 @@ pub struct OffloadedActivity {
     pub(crate) changed: AtomicI64,
     /// The text of the last statement, truncated.
     pub(crate) query: Mutex<String>,
+    /// Set if the session is on a reader core and may run transaction blocks there.
+    pub(crate) transaction: OnceLock<Arc<ReaderTransaction>>,
 }
 
 /// The catalog and the snapshot of a reader core or a coordinator.
@@ -123,6 +149,7 @@ impl Backend {
             locks: LocalLocks::default(),
             changed: AtomicI64::new(self.core.now()),
             query: Mutex::new(self.activity.query.borrow().clone()),
+            transaction: OnceLock::new(),
         });
         *self.activity.offloaded.borrow_mut() = Some(offloaded.clone());
         offloaded
@@ -156,13 +183,24 @@ impl Core {
             cache: Arc::default(),
             published: Mutex::new(self.current_catalogs()),
             schema_changes: AtomicU64::new(0),
+            allows_blocks: AtomicBool::new(false),
         });
         // The server calls this once, at startup.
         let _ = self.shared_snapshot.set(catalog_snapshot.clone());
         self.with_shard(|shard| shard.share(watermark));
+        self.update_reader_blocks(&catalog_snapshot);
         catalog_snapshot.cache.expires.store(NEVER, Ordering::SeqCst);
         grantor::start(self);
         catalog_snapshot
+    }
+
+    /// Decides whether blocks may run on reader cores, and tells the shard which of its locks are table locks. A reader
+    /// core can neither take a distributed snapshot nor know that this core refuses writes.
+    fn update_reader_blocks(&self, published: &CatalogSnapshot) {
+        published.allows_blocks.store(!(self.has_remote_tiers() || self.is_read_only), Ordering::SeqCst);
+        let (databases, [first, second, ..]) = (self.databases.borrow(), table_lock_key(Oid(0)));
+        let spaces = databases.values().map(|database| database.catalog_spaces.objects);
+        self.with_shard(|shard| Readers::watch_tables(shard, spaces, [first, second]));
     }
 
     /// Suspends reader cores and coordinators before a schema change commits.
@@ -180,6 +218,7 @@ impl Core {
         let Some(SchemaChangeGuard(readers)) = schema_change else { return };
         if let Some(catalog_snapshot) = readers {
             *catalog_snapshot.lock_catalogs() = self.current_catalogs();
+            self.update_reader_blocks(&catalog_snapshot);
             catalog_snapshot.tide.end_schema_change();
         }
         grantor::end_revocation(self);
@@ -279,21 +318,58 @@ impl Core {
 
 /// Checks that a reader core can run the plain read `prepared`, which must depend only on rows in the engines.
 pub fn check_runs_on_reader(backend: &Backend, prepared: &Prepared) -> Result<(), SqlError> {
-    let runs_on_reader = prepared.runs_on_reader.get_or_init(|| can_run_on_reader(backend, prepared));
-    if *runs_on_reader && !prepared.escalation_backoff.is_active() { Ok(()) } else { Err(retry_on_primary_error()) }
+    match is_for_readers(backend, prepared) && !prepared.escalation_backoff.consume() && is_applied(backend, prepared) {
+        true => Ok(()),
+        false => Err(retry_on_primary_error()),
+    }
 }
 
-fn can_run_on_reader(backend: &Backend, prepared: &Prepared) -> bool {
-    let fits = |flags: cairn_sql_binder::Flags| {
-        !(flags.stable || flags.system || flags.sessions || flags.sequences || flags.on_core || flags.staged)
-    };
-    let catalog = backend.catalog();
-    let is_local = |used: &cairn_sql_binder::TableUse| {
-        catalog
-            .table(used.table)
-            .is_some_and(|table| backend.core.applies_promptly(table.space.engine()) && table.clusters.is_empty())
-    };
-    prepared.bound.as_ref().is_some_and(|bound| fits(bound.flags)) && prepared.tables().iter().all(is_local)
+/// Returns whether a statement is a plain read that depends only on local rows and on the session's settings.
+#[doc(hidden)]
+#[inline]
+pub fn is_for_readers(backend: &Backend, prepared: &Prepared) -> bool {
+    *prepared.runs_on_reader.get_or_init(|| is_plain_read(prepared) && is_self_contained(&backend.catalog(), prepared))
+}
+
+fn is_self_contained(catalog: &Catalog, prepared: &Prepared) -> bool {
+    let Some((bound, query)) = prepared.bound.as_ref().zip(prepared.query()) else { return false };
+    let Flags { stable, system, sessions, sequences, on_core, staged, .. } = bound.flags;
+    let is_local = |table: Oid| catalog.table(table).is_some_and(|table| table.clusters.is_empty());
+    !(system || sessions || sequences || on_core || staged || stable && query.any_expr(&mut reads_server_state))
+        && prepared.tables().iter().all(|used| is_local(used.table))
+}
+
+fn reads_server_state(expr: &Expr) -> bool {
+    let (Expr::Call { function, .. } | Expr::SetCall { function, .. }) = expr else { return false };
+    match function.body {
+        _ if function.volatility == Volatility::Immutable => false,
+        Body::Host => !SESSION_FUNCTIONS.contains(&function.name),
+        _ => needs_catalog_shard(function.name),
+    }
+}
+
+/// Returns whether the engines of a statement's tables have all commits in its snapshot. A slow engine is usually just
+/// one commit behind, so waiting for it costs less than moving the session.
+fn is_applied(backend: &Backend, prepared: &Prepared) -> bool {
+    let core = &backend.core;
+    let Some(reader) = &core.reader else { return true };
+    let own = backend.state.active_ref().map(|active| active.txn.snapshot());
+    let Some(at) = own.or(reader.snapshot_guard.get().map(|guard| guard.at)) else { return false };
+    let has_applied = || reader.catalog_snapshot.tide.slow_engines_have_applied(at);
+    if has_applied() || !reads_slow_engine(core, &backend.catalog(), prepared) {
+        return true;
+    }
+    let deadline = core.instant() + APPLY_WAIT_MAX;
+    while !has_applied() && core.instant() < deadline {
+        std::thread::yield_now();
+    }
+    has_applied()
+}
+
+fn reads_slow_engine(core: &Core, catalog: &Catalog, prepared: &Prepared) -> bool {
+    let named = prepared.tables().iter().filter_map(|used| catalog.table(used.table));
+    let mut tables = named.flat_map(|table| std::iter::once(table).chain(catalog.descendants(table)));
+    tables.any(|table| !core.applies_promptly(table.space.engine()))
 }
 
 /// Returns [`Failure::RetryOnPrimary`], for a function that can only return an error. Clients never see it.

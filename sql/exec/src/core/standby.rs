@@ -168,7 +168,7 @@ impl Core {
 
     /// Fails if a READ WRITE transaction is requested on a read-only core.
     pub(crate) fn check_access(&self, read_only: Option<bool>) -> Result<(), SqlError> {
-        if self.is_read_only && read_only == Some(false) {
+        if self.is_read_only && !self.is_reader() && read_only == Some(false) {
             return Err(self.read_only_error("set transaction read-write mode", SqlState::FEATURE_NOT_SUPPORTED));
         }
         Ok(())

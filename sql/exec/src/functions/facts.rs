@@ -116,13 +116,13 @@ impl<'a> LazyFacts<'a> {
         }
     }
 
-    /// Returns the value of `transaction_read_only`. Autocommit reads and all transactions on a reader core are
-    /// read-only internally, but show the session's mode. A follower always shows `on`, like a hot standby.
+    /// Returns the value of `transaction_read_only`. Autocommit reads are read-only internally, but show the session's
+    /// mode. A follower always shows `on`, like a hot standby.
     fn shows_read_only(&self) -> bool {
         if self.core.is_read_only && !self.core.is_reader() {
             return true;
         }
-        match self.modes.has_forced_access || self.core.is_read_only {
+        match self.modes.has_forced_access {
             true => self.settings.decoded().read_only,
             false => self.is_read_only(),
         }

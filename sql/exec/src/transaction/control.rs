@@ -83,8 +83,9 @@ pub(super) fn begin_transaction(
     let after = newest_acknowledged(backend);
     let level = local_isolation(backend, isolation, access);
     backend.remote.on_begin(backend);
-    let (access, txn_access) =
-        if backend.core.is_read_only { (Access::ReadOnly, Access::ReadOnly) } else { (access, txn_access) };
+    // A transaction on a reader core moves before it writes.
+    let is_read_only = backend.core.is_read_only && !backend.core.is_reader();
+    let (access, txn_access) = if is_read_only { (Access::ReadOnly, Access::ReadOnly) } else { (access, txn_access) };
     let mut txn = backend.core.with_shard(|shard| shard.begin_after(level, txn_access, after)).map_err(txn_error)?;
     let timeout = backend.settings.decoded().lock_timeout_ms;
     if timeout > 0 {
@@ -309,7 +310,6 @@ pub async fn commit_local(backend: &mut Backend, client: &mut impl Client) -> Re
             return Err(error);
         }
     }
-    backend.consecutive_reads = 0;
     let Some(active) = backend.state.take() else { return Ok(()) };
     backend.dispatcher.close_transaction_portals(backend);
     let ActiveTransaction {
@@ -388,7 +388,6 @@ pub async fn commit_plain_read(backend: &mut Backend) -> Result<(), SqlError> {
     };
     backend.statistics.count_transaction(result.is_ok());
     table_locks::release(backend);
-    backend.consecutive_reads += 1;
     match result?.wait {
         None => Ok(()),
         Some(wait) => wait_durable(backend, wait).await,

@@ -23,7 +23,7 @@ use crate::lease::{fence, grantor};
 use crate::plan::prepared::Prepared;
 use crate::plan::revalidate;
 use crate::time_travel;
-use crate::transaction::{in_doubt, table_locks};
+use crate::transaction::{in_doubt, on_reader, table_locks};
 
 /// The order in which online table moves lock tables. An order opposite to the application's would deadlock on every
 /// attempt, so a table whose lock failed is locked first from then on.
@@ -105,6 +105,9 @@ pub fn try_lock_statement_tables(backend: &mut Backend, prepared: &Prepared) -> 
     }
     if backend.core.is_coordinator() {
         return table_locks::lock_statement(backend, prepared).map(|()| None);
+    }
+    if backend.repeats_failures() {
+        return on_reader::lock_tables(backend, prepared).map(|()| None);
     }
     fence::check(backend, prepared)?;
     let (core, objects) = (backend.core.clone(), backend.database.catalog_spaces.objects);

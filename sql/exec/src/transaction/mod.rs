@@ -11,6 +11,8 @@ pub mod locks;
 #[doc(hidden)]
 pub mod moving;
 pub mod notify;
+#[doc(hidden)]
+pub mod on_reader;
 pub mod savepoint;
 pub mod snapshot;
 pub mod state;

@@ -131,11 +131,13 @@ pub(crate) fn lock_table(backend: &mut Backend, table: Oid, mode: LockMode) -> R
     }
 }
 
-/// Releases the locks at the end of a transaction.
+/// Releases the listed locks at the end of a transaction, and on a reader core its snapshot too.
 #[inline]
 pub fn release(backend: &mut Backend) {
     if let Some(locks) = &mut backend.transaction.table_locks {
         locks.release();
+    } else if let Some(shared) = super::on_reader::shared_transaction(&backend.connection) {
+        shared.release();
     }
 }
 

@@ -1,13 +1,24 @@
-//! The released methods for moving a session that has at most one participant.
+//! The released methods for copying an idle session to a reader core, and for moving one with at most one participant.
 
 use std::convert::Infallible;
 use std::rc::Rc;
 
 use cairn_sql_exec::cancel::CancelFlag;
+use cairn_sql_exec::transaction::handover::BackendImage;
+use cairn_sql_types::SqlError;
 use tokio::io::DuplexStream;
 
-use crate::local::{MovingSession, OpenParticipant, PIPE_BYTES, ShardCoordinator};
+use crate::core::Core;
+use crate::local::objects::ObjectImages;
+use crate::local::{MovingSession, OpenParticipant, PIPE_BYTES, ShardCoordinator, reader, reader_policy};
 use crate::session::Session;
+
+/// The state from which a reader core opens a copy of a session, for autocommit reads.
+#[derive(Debug)]
+pub struct SessionState {
+    original: BackendImage,
+    statements: ObjectImages,
+}
 
 impl ShardCoordinator {
     /// Returns the copy in which a session can continue on this core, reusing an `idle` one. Returns `None` if the
@@ -26,6 +37,27 @@ impl ShardCoordinator {
 }
 
 impl Session {
+    /// Exports the session state for a reader core. Returns `None` if the session cannot leave this core.
+    pub fn export_state(&mut self) -> Option<SessionState> {
+        let backend = &mut self.backend;
+        backend.consecutive_reads = 0;
+        (reader_policy::can_leave(backend) && backend.settings.decoded().idle_session_timeout_ms == 0).then(|| {
+            SessionState { original: BackendImage::of(backend), statements: ObjectImages::of_statements(backend) }
+        })
+    }
+
+    /// Resumes the session on the primary core. The reader core has already counted its reads.
+    pub fn resume_on_primary(&mut self, _reads: u64) {
+        self.backend.end_offload();
+    }
+
+    /// Creates the offloaded session on a reader core. On an error the session must stay on the primary core.
+    pub fn import_state(core: &Rc<Core>, state: SessionState) -> Result<Self, SqlError> {
+        let mut copy = reader::open_copy(core, &state.original)?;
+        state.statements.restore(&mut copy.backend);
+        Ok(copy)
+    }
+
     /// Returns the departed transaction's participant on this thread's shard, which the caller must serve on the
     /// returned pipe. A transaction with any other participant fails on arrival.
     #[deprecated(note = "use `cairn_sql_wire::serve_coordinator`")]

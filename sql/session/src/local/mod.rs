@@ -1,4 +1,5 @@
-//! Local transactions: those that run entirely on the core of one per-core shard.
+//! Sessions that move: to a reader core, or to a per-core shard for *local transactions*, which run entirely on its
+//! core.
 //!
 //! ```text
 //!   catalog shard                         core of shard k
@@ -11,6 +12,7 @@
 //! then moves the socket and a [`MovingSession`], and the next core processes the message again.
 //!
 //! `departure` decides when a session leaves the catalog shard. `statements` runs it on a [`ShardCoordinator`].
+//! `reader_policy` and `reader` do the same for a [`ReaderCore`].
 //! `moving` and `objects` pack and unpack it. `instances` and `object_sources` add what a move between the instance
 //! that has accepted the session and the catalog leader needs.
 
@@ -21,6 +23,8 @@ mod instances;
 pub(crate) mod moving;
 mod object_sources;
 pub(crate) mod objects;
+pub(crate) mod reader;
+pub(crate) mod reader_policy;
 pub(crate) mod statements;
 
 use std::sync::Arc;
@@ -29,9 +33,11 @@ use cairn_sql_distributed::transaction::handover::DetachedSession;
 use cairn_sql_exec::transaction::handover::BackendImage;
 use cairn_sql_types::SqlError;
 
+pub use self::compat::SessionState;
 pub use self::coordinator::ShardCoordinator;
 pub use self::instances::SessionImage;
 pub use self::moving::{MovingSession, OpenParticipant, PIPE_BYTES};
+pub use self::reader::ReaderCore;
 
 /// What a session needs to move between cores.
 #[derive(Default)]
@@ -46,13 +52,17 @@ pub(crate) struct Movement {
     error: Option<SqlError>,
     /// Used on the catalog shard.
     policy: departure::DeparturePolicy,
+    /// Used on the primary core.
+    readers: reader_policy::ReaderPolicy,
+    /// The number of the reader core on which this copy runs.
+    reader_core: Option<usize>,
     progress: statements::Progress,
     history: statements::History,
     /// The named statements as last exported or imported.
     exported: objects::ExportedStatements,
     /// The version of the named statements that the session's other instance has too.
     shared_statements: Option<u64>,
-    /// Present in a copy on the coordinator of a per-core shard.
+    /// Present in a copy on another core.
     original: Option<Arc<BackendImage>>,
     /// The participants of a session that has just departed, until the wire layer passes them on.
     departed: Vec<DetachedSession>,

@@ -12,20 +12,20 @@ use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::cancel::CancelFlag;
 use cairn_sql_exec::client::Client;
 use cairn_sql_exec::core::replica_sets::PeerConnection;
-use cairn_sql_exec::transaction::control;
 use cairn_sql_exec::transaction::handover::{BackendImage, Mobility};
 use cairn_sql_exec::transaction::moving::SessionVariables;
 use cairn_sql_exec::transaction::table_locks::{self, MovingLocks};
+use cairn_sql_exec::transaction::{control, on_reader};
 use cairn_sql_types::SqlError;
 use futures::future::LocalBoxFuture;
 use serde::{Deserialize, Serialize};
 use tokio::io::DuplexStream;
 
 use crate::core::Core;
-use crate::local::Movement;
 use crate::local::coordinator::ShardCoordinator;
 use crate::local::objects::{self, ObjectImages};
 use crate::local::statements::Progress;
+use crate::local::{Movement, reader_policy};
 use crate::session::Session;
 use crate::state::SessionStateExt;
 
@@ -67,6 +67,7 @@ impl MovingState {
         (movement.statements_done, movement.query_has_escapes) = (self.statements_done, self.query_has_escapes);
         match backend.mobility {
             Mobility::OnCoordinator => movement.progress = self.progress,
+            _ if movement.readers.visit.is_some() => {}
             Mobility::OnCatalogShard | Mobility::Fixed => movement.policy.record_handover(self.progress.has_committed),
         }
         self.variables.restore(backend);
@@ -96,7 +97,9 @@ impl OpenParticipant {
 /// A session on its way to another core.
 #[derive(Debug)]
 pub struct MovingSession {
-    original: Arc<BackendImage>,
+    pub(super) original: Arc<BackendImage>,
+    /// The number of reads that it has completed on a reader core.
+    reads: u32,
     /// The shard whose coordinator the session has left.
     origin: Option<Arc<str>>,
     destination: Option<Arc<str>>,
@@ -115,6 +118,14 @@ impl MovingSession {
     /// Returns the session's process ID.
     pub fn process(&self) -> i32 {
         self.original.process
+    }
+
+    /// Connects an idle copy with the original session.
+    pub(super) fn link_copy(&self, copy: &mut Session) {
+        copy.backend.report_activity_to(self.original.activity.clone());
+        copy.movement().original = Some(self.original.clone());
+        // Other cores have reported statements since this copy's last one.
+        copy.backend.activity.query.borrow_mut().clear();
     }
 
     /// Adds the pipe to the next of [`Session::take_departed_participants`].
@@ -140,10 +151,7 @@ impl ShardCoordinator {
             let Some(new) = self.new_copy(moving) else { return false };
             *copy = new;
         }
-        copy.backend.report_activity_to(moving.original.activity.clone());
-        copy.movement().original = Some(moving.original.clone());
-        // Other cores have reported statements since this copy's last one.
-        copy.backend.activity.query.borrow_mut().clear();
+        moving.link_copy(copy);
         self.refresh_catalog()
     }
 
@@ -183,14 +191,15 @@ impl Session {
         let backend = &mut self.backend;
         let original = original.unwrap_or_else(|| Arc::new(BackendImage::of(backend)));
         let (origin, objects) = (backend.core.own_shard().map(|(name, _)| name), ObjectImages::take(backend));
-        let (state, locks) = MovingState::take(backend);
-        MovingSession { original, origin, destination, state, objects, locks, participants: Vec::new() }
+        on_reader::detach(backend);
+        let ((state, locks), reads) = (MovingState::take(backend), std::mem::take(&mut backend.consecutive_reads));
+        MovingSession { original, reads, origin, destination, state, objects, locks, participants: Vec::new() }
     }
 
     /// Continues a session in its copy or its original. An error must fail the transaction, or end the session if it is
     /// FATAL.
     pub fn arrive(&mut self, moving: MovingSession) -> Result<(), SqlError> {
-        let MovingSession { origin, state, objects, locks, participants, original: _, destination: _ } = moving;
+        let MovingSession { reads, origin, state, objects, locks, participants, original: _, destination: _ } = moving;
         if origin.is_some() {
             self.movement().policy.last_shard = origin;
         }
@@ -199,7 +208,11 @@ impl Session {
             objects.restore(backend);
             Ok(())
         };
-        state.restore(&mut self.backend, participants.collect(), restore_objects, |backend| locks.restore(backend))
+        let restore_locks = |backend: &mut Backend| {
+            reader_policy::end_visit(backend, reads);
+            locks.restore(backend)
+        };
+        state.restore(&mut self.backend, participants.collect(), restore_objects, restore_locks)
     }
 }
 

@@ -17,14 +17,14 @@ use cairn_sql_exec::execute::statements::{Completed, ResultOptions, send_deferre
 use cairn_sql_exec::failure::{Failure, serialization_failure};
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate::{self, is_plan_current};
-use cairn_sql_exec::transaction::handover::{is_move_request, move_request};
+use cairn_sql_exec::transaction::handover::is_move_request;
 use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_exec::transaction::{control, savepoint, table_locks};
 use cairn_sql_types::{Datum, SqlError};
 use serde::{Deserialize, Serialize};
 
-use crate::local::Movement;
 use crate::local::moving::has_move_error;
+use crate::local::{Movement, reader};
 use crate::state::SessionStateExt;
 use crate::{dispatch, portal};
 
@@ -74,7 +74,7 @@ pub(super) fn is_autocommit(backend: &Backend, options: ResultOptions<'_>) -> bo
 /// Returns whether a coordinator would start a client's statement.
 pub(crate) fn may_run(backend: &mut Backend, prepared: &Prepared) -> bool {
     let is_current = match utility_of(prepared) {
-        Some(Utility::Prepare { name, .. }) if !portal::coordinator_may_store(backend, name) => return false,
+        Some(Utility::Prepare { name, .. }) if !portal::copy_may_store(backend, name) => return false,
         // Only the original session can show the name in `pg_stat_activity`.
         Some(Utility::Set { name, .. }) if name == "application_name" && !movement(backend).is_accepted => {
             return false;
@@ -98,6 +98,9 @@ pub(crate) async fn run(
     options: ResultOptions<'_>,
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
+    if let Some(number) = reader::number(backend) {
+        return reader::run(backend, number, prepared, params, options, client);
+    }
     admit(backend, prepared, params, options)?;
     let (mark, requests, utility) = (client.mark(), count_requests(backend), utility_of(prepared));
     let is_attempt = !backend.is_failed() && admission(backend, prepared) == Admission::Attempt;
@@ -254,13 +257,13 @@ async fn roll_back_attempt(backend: &mut Backend) -> Result<(), SqlError> {
 }
 
 /// Commits the implicit transaction, or fails with a move request.
-pub(crate) async fn commit_implicit(backend: &mut Backend, client: &mut impl Client) -> Result<(), SqlError> {
+pub(crate) async fn commit_implicit(backend: &mut Backend, client: &mut impl Client) -> Result<(), Failure> {
     if is_handover_forced(backend) && !movement(backend).progress.ends_transaction {
-        return Err(move_request());
+        return Err(Failure::Move);
     }
     let done = control::commit_transaction(backend, client).await;
     movement(backend).progress.has_committed |= done.is_ok();
-    done.map_err(|error| if is_move_request(&error) { too_late_error() } else { error })
+    done.map_err(|error| Failure::from(if is_move_request(&error) { too_late_error() } else { error }))
 }
 
 fn too_late_error() -> SqlError {

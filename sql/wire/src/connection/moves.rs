@@ -1,4 +1,4 @@
-//! The part of the message loop that moves a connection between the catalog shard and coordinators.
+//! The part of the message loop that moves a connection between cores and instances.
 
 use std::io;
 use std::rc::Rc;
@@ -117,16 +117,25 @@ impl Connection {
             self.buffered.make_detachable().await?;
             let moving = self.depart(None)?;
             let link = self.coordinators.as_mut().expect("only a session with coordinators moves");
-            let mut returned = link.send_and_wait(moving).await?;
-            let ended = returned.ended.take();
-            self.arrive(*returned)?;
-            if let Some(ended) = ended {
-                return ended.map(|()| false);
+            let returned = link.send_and_wait(moving).await?;
+            if !self.resume(returned).await? {
+                return Ok(false);
             }
-            self.repeat_unnamed_statement();
-            if let Some(action) = self.interrupted.take() {
-                self.perform(action).await?;
-            }
+        }
+        Ok(true)
+    }
+
+    /// Continues a connection that has returned to its original session, with the interrupted message. Returns `false`
+    /// if the client has closed the connection.
+    pub(super) async fn resume(&mut self, mut returned: Box<MovingConnection>) -> Result<bool, ConnectionError> {
+        let ended = returned.ended.take();
+        self.arrive(*returned)?;
+        if let Some(ended) = ended {
+            return ended.map(|()| false);
+        }
+        self.repeat_unnamed_statement();
+        if let Some(action) = self.interrupted.take() {
+            self.perform(action).await?;
         }
         Ok(true)
     }
@@ -167,7 +176,16 @@ impl Connection {
     ) -> Result<Box<MovingConnection>, ConnectionError> {
         self.keepalive = self.session.keepalive();
         self.arrive(*moving)?;
-        let ended = match self.run_on_coordinator().await {
+        let moves_on = self.run_on_coordinator().await;
+        self.leave_copy(moves_on)
+    }
+
+    /// Packs the connection of a copy. Unless `moves_on` is `Ok(true)`, the connection has ended.
+    pub(super) fn leave_copy(
+        &mut self,
+        moves_on: Result<bool, ConnectionError>,
+    ) -> Result<Box<MovingConnection>, ConnectionError> {
+        let ended = match moves_on {
             Ok(true) => None,
             ended => Some(ended.map(drop)),
         };
@@ -220,7 +238,7 @@ impl Connection {
     }
 
     /// Returns whether the next message may use the catalog.
-    fn needs_catalog(&self) -> bool {
+    pub(super) fn needs_catalog(&self) -> bool {
         let has_request = matches!(self.buffered.next(), Ok(Some(frame)) if !matches!(frame.kind, b'S' | b'H' | b'X'));
         self.interrupted.is_some() || has_request && !self.skipping
     }
@@ -291,13 +309,13 @@ impl Connection {
         }
     }
 
-    fn depart(&mut self, ended: Option<Result<(), ConnectionError>>) -> io::Result<Box<MovingConnection>> {
+    pub(super) fn depart(&mut self, ended: Option<Result<(), ConnectionError>>) -> io::Result<Box<MovingConnection>> {
         let (buffers, session) = (self.buffered.take_all()?, self.session.depart());
         let (skipping, interrupted) = (self.skipping, self.interrupted.take());
         Ok(Box::new(MovingConnection { session, buffers, skipping, interrupted, step_start: self.step_start, ended }))
     }
 
-    fn arrive(&mut self, moving: MovingConnection) -> Result<(), ConnectionError> {
+    pub(super) fn arrive(&mut self, moving: MovingConnection) -> Result<(), ConnectionError> {
         let MovingConnection { session, buffers, skipping, interrupted, step_start, ended: _ } = moving;
         (self.skipping, self.interrupted, self.step_start) = (skipping, interrupted, step_start);
         self.buffered.restore_all(buffers)?;
