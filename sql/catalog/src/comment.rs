@@ -105,6 +105,17 @@ impl Default for Comments {
     }
 }
 
+/// Returns the entries of these objects, or of all, from a map whose keys are a class and an object.
+pub(crate) fn entries_of<'a, V>(
+    map: &'a BTreeMap<(Oid, Oid), V>,
+    objects: Option<&'a [Oid]>,
+) -> impl Iterator<Item = (&'a (Oid, Oid), &'a V)> {
+    let class_from = move |least: u32| map.range((Oid(least), Oid(0))..).next().map(|((class, _), _)| *class);
+    let classes = std::iter::successors(class_from(0), move |class| class_from(class.0.checked_add(1)?));
+    let keys = classes.flat_map(move |class| objects.unwrap_or_default().iter().map(move |object| (class, *object)));
+    objects.is_none().then_some(map).into_iter().flatten().chain(keys.filter_map(move |key| map.get_key_value(&key)))
+}
+
 impl Comments {
     pub(crate) fn get(&self, subject: Subject) -> Option<&Arc<str>> {
         let texts = self.by_object.get(&(subject.class, subject.object))?;
@@ -112,7 +123,15 @@ impl Comments {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Subject, &Arc<str>)> {
-        self.by_object.iter().flat_map(|((class, object), texts)| {
+        self.of_objects(None)
+    }
+
+    /// Returns the comments on these objects, or on all.
+    pub(crate) fn of_objects<'a>(
+        &'a self,
+        objects: Option<&'a [Oid]>,
+    ) -> impl Iterator<Item = (Subject, &'a Arc<str>)> {
+        entries_of(&self.by_object, objects).flat_map(|((class, object), texts)| {
             texts.iter().map(|(part, text)| (Subject { class: *class, object: *object, part: *part }, text))
         })
     }

@@ -366,7 +366,17 @@ impl Catalog {
         self.relations.values()
     }
 
-    /// Returns a copy that lists only these relations, for system queries that are restricted to them.
+    /// Returns the objects to which [`Self::only`] has restricted the system relations.
+    pub(crate) fn listed(&self) -> Option<&[Oid]> {
+        self.listed.as_deref()
+    }
+
+    /// Returns whether the system relations include the rows of this object.
+    pub(crate) fn lists(&self, object: Oid) -> bool {
+        self.listed().is_none_or(|listed| listed.contains(&object))
+    }
+
+    /// Returns a copy that lists only these objects, for system queries that are restricted to them.
     #[must_use]
     pub fn only(&self, relations: Vec<Oid>) -> Self {
         Self { listed: Some(relations.into()), ..self.clone() }

@@ -63,6 +63,13 @@ pub async fn run_distributed(
     }
 }
 
+/// Returns whether a statement may call `cairn_locate`.
+fn may_locate(prepared: &Prepared) -> bool {
+    use cairn_sql_binder::tree::Expr;
+    let mut is_call = |part: &Expr| matches!(part, Expr::Call { function, .. } if function.name == "cairn_locate");
+    prepared.query().is_none_or(|query| query.any_expr(&mut is_call))
+}
+
 async fn run_uncompiled(
     backend: &mut Backend,
     prepared: Rc<Prepared>,
@@ -79,7 +86,11 @@ async fn run_uncompiled(
         snapshot::open_distributed_snapshot(backend, deadline).await?;
     }
     // The analytics executor does this for the system views, but `cairn_locate` also runs on the core.
-    if prepared.bound.as_ref().is_some_and(|bound| bound.flags.clusters && !bound.flags.system) {
+    if prepared
+        .bound
+        .as_ref()
+        .is_some_and(|bound| bound.flags.clusters && (!bound.flags.system || may_locate(&prepared)))
+    {
         Box::pin(activity::fetch_replica_set_status(backend, deadline)).await?;
         activity::take_activity_snapshot(backend, &prepared);
     }

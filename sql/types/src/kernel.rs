@@ -291,6 +291,11 @@ pub trait Host {
     fn replication_origin(&self) -> &str {
         ""
     }
+    /// Returns the session's `Facts`, a type of the catalog crate, from which the rows of system relations are computed.
+    #[doc(hidden)]
+    fn facts(&self) -> Option<&dyn Any> {
+        None
+    }
     /// Returns the rows of a session-specific `pg_catalog` relation, such as `pg_settings`. The default implementation
     /// returns none.
     fn session_rows(&self, _relation: &str) -> Vec<Vec<Datum>> {

@@ -9,8 +9,8 @@ use cairn_base::Timestamp;
 use cairn_sql_binder::tree::Expr as Tree;
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::functions::size::with_row_counts;
-use cairn_sql_catalog::schema::{Sequence, SystemRows, Table};
-use cairn_sql_catalog::system::visible_rows;
+use cairn_sql_catalog::schema::{Sequence, Table};
+use cairn_sql_catalog::system::keys::listed_rows;
 use cairn_sql_parser::files::FileRelation;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
@@ -365,12 +365,9 @@ impl Scan {
         match &self.source {
             Source::System(relation) => {
                 let about = catalog_filter::relations(relation, &self.wanted.conditions, &self.run);
-                let rows = |catalog: &Catalog| match relation.rows {
-                    SystemRows::Catalog(rows) => rows(catalog),
-                    SystemRows::Facts(rows) => {
-                        visible_rows(relation, catalog, &self.run.facts, rows(catalog, &self.run.facts))
-                    }
-                    SystemRows::Session => self.run.host.session_rows(relation.name),
+                let rows = |catalog: &Catalog| {
+                    listed_rows(relation, catalog, &self.run.facts)
+                        .unwrap_or_else(|| self.run.host.session_rows(relation.name))
                 };
                 let rows = match about {
                     Some(relations) => Arc::new(rows(&self.run.catalog.only(relations))),

@@ -53,7 +53,10 @@ pub(super) fn constraints(catalog: &Catalog) -> Vec<Vec<Datum>> {
             rows.push(deferral(constraint(table, Oid(own.oid), &own.name, "t"), own.deferral()).done());
         }
     }
-    super::user_types::constraints(catalog, &mut rows);
+    // The constraints of domains have `conrelid` 0.
+    if catalog.lists(Oid(0)) {
+        super::user_types::constraints(catalog, &mut rows);
+    }
     rows
 }
 

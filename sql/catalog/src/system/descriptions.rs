@@ -4,7 +4,7 @@ use cairn_sql_types::Datum;
 
 use super::columns::{PG_DESCRIPTION, PG_SHDESCRIPTION};
 use super::row::Row;
-use crate::comment::{built_in, class};
+use crate::comment::{built_in, class, entries_of};
 use crate::schema::Oid;
 use crate::snapshot::Catalog;
 
@@ -15,7 +15,7 @@ fn is_shared(class: Oid) -> bool {
 
 /// pg_description
 pub(super) fn of_objects(catalog: &Catalog) -> Vec<Vec<Datum>> {
-    let comments = catalog.comments().filter(|(subject, _)| !is_shared(subject.class));
+    let comments = catalog.comments.of_objects(catalog.listed()).filter(|(subject, _)| !is_shared(subject.class));
     let row = comments.map(|(subject, text)| {
         Row::of(&PG_DESCRIPTION)
             .set("objoid", subject.object)
@@ -24,7 +24,7 @@ pub(super) fn of_objects(catalog: &Catalog) -> Vec<Vec<Datum>> {
             .set("description", &**text)
             .done()
     });
-    let built_in = built_in().iter().map(|((class, object), text)| {
+    let built_in = entries_of(built_in(), catalog.listed()).map(|((class, object), text)| {
         Row::of(&PG_DESCRIPTION).set("objoid", *object).set("classoid", *class).set("description", *text).done()
     });
     row.chain(built_in).collect()

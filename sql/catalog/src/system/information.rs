@@ -142,8 +142,8 @@ pub(super) fn columns(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
 /// Returns the owned sequences, by table and column.
 fn identity_sequences(catalog: &Catalog) -> FxHashMap<(Oid, usize), &Sequence> {
     let mut owned = FxHashMap::default();
-    for relation in catalog.every_relation() {
-        if let Relation::Sequence(sequence) = relation
+    for (_, oid) in catalog.tables().flat_map(|table| catalog.owned_sequences(table.oid)) {
+        if let Some(sequence) = catalog.sequence(*oid)
             && let Some(owner) = sequence.owned_by
         {
             owned.insert(owner, &**sequence);

@@ -16,7 +16,7 @@ pub(super) fn inherits(catalog: &Catalog) -> Vec<Vec<Datum>> {
         let row = Row::of(&PG_INHERITS).set("inhrelid", relation.identity().2).set("inhseqno", 1);
         Some(row.set("inhparent", catalog.parent_relation(relation)?).done())
     };
-    catalog.every_relation().filter_map(row).collect()
+    catalog.relations().filter_map(row).collect()
 }
 
 /// pg_partitioned_table

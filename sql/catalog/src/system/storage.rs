@@ -52,16 +52,19 @@ impl Methods {
             Some(query) if query.starts_with(DESCRIBE) => Audience::Describe,
             _ => Audience::Other,
         };
-        let table = |relation: &Relation| match relation {
-            Relation::Table(table) => Some(name(table, audience)),
+        let own = if audience == Audience::Dump { ["heap", "vinyl"] } else { ["memtx", "vinyl"] };
+        let other = |relation: &Relation| match relation {
+            Relation::Table(table) => Some(name(table, audience)).filter(|name| !own.contains(&name.as_str())),
             _ => None,
         };
-        // Use all relations, so that pg_class and pg_am agree on the OIDs even if a query lists only some.
-        let mut names: Vec<String> = catalog.every_relation().filter_map(table).collect();
+        // The OID of any other name depends on all relations, even if a query lists only some.
+        let mut names: Vec<String> = match catalog.relations().any(|relation| other(relation).is_some()) {
+            true => catalog.every_relation().filter_map(other).collect(),
+            false => Vec::new(),
+        };
         names.sort_unstable();
         names.dedup();
         let mut by_name: BTreeMap<String, Oid> = BTreeMap::new();
-        let own = if audience == Audience::Dump { vec!["heap", "vinyl"] } else { vec!["memtx", "vinyl"] };
         for name in own.into_iter().map(str::to_owned).chain(names) {
             let next = Oid(FIRST + by_name.len() as u32);
             by_name.entry(name).or_insert(next);

@@ -9,6 +9,7 @@ use cairn_sql_types::{
 };
 
 use super::columns::{PG_AGGREGATE, PG_CAST, PG_OPERATOR, PG_PROC, PG_TYPE};
+use super::keys::object_of_type;
 use super::objects::acl;
 use super::row::{Row, array};
 use crate::comment::class;
@@ -21,11 +22,12 @@ use crate::snapshot::Catalog;
 pub(super) fn types(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
     let mut rows = Vec::new();
     for info in scalar_types() {
-        // Skip the types of extensions that have not been created.
-        let Some(schema) = catalog.extension_schema(info.id.extension()) else { continue };
-        let row = |ty| type_row(ty).set("typnamespace", schema).done();
-        rows.push(row(info.id));
-        rows.extend(info.id.array().map(row));
+        for ty in [Some(info.id), info.id.array()].into_iter().flatten().filter(|ty| catalog.lists(object_of_type(*ty)))
+        {
+            // Skip the types of extensions that have not been created.
+            let schema = catalog.extension_schema(info.id.extension());
+            rows.extend(schema.map(|schema| type_row(ty).set("typnamespace", schema).done()));
+        }
     }
     super::user_types::types(catalog, facts, &mut rows);
     rows

@@ -29,7 +29,7 @@ pub(super) fn types(catalog: &Catalog, facts: &Facts, rows: &mut Vec<Vec<Datum>>
         rows.push(named(type_row(id), &name, schema).set("typrelid", relation_of(id)).done());
         rows.push(array_row(id, type_row(array_of(id)), &name, schema));
     }
-    for ty in catalog.user_types() {
+    for ty in listed_types(catalog) {
         let schema = Oid(ty.schema);
         let row = match ty.domain() {
             Some(domain) => domain_row(catalog, facts, ty, domain),
@@ -44,6 +44,10 @@ pub(super) fn types(catalog: &Catalog, facts: &Facts, rows: &mut Vec<Vec<Datum>>
         let array = like.array().or_else(|| TypeId::TEXT.array()).map(type_row);
         rows.extend(array.map(|array| array_row(ty.id, array, &ty.name, schema)));
     }
+}
+
+fn listed_types(catalog: &Catalog) -> impl Iterator<Item = &UserType> {
+    catalog.user_types().map(|ty| &**ty).filter(move |ty| catalog.lists(relation_of(ty.id)))
 }
 
 /// Returns the OID of a composite type's entry in pg_class.
@@ -112,7 +116,7 @@ fn sort_orders(labels: &Labels) -> impl Iterator<Item = f32> {
 /// pg_enum
 pub(super) fn enums(catalog: &Catalog) -> Vec<Vec<Datum>> {
     let mut rows = Vec::new();
-    for ty in catalog.user_types() {
+    for ty in listed_types(catalog) {
         let Some(labels) = ty.labels() else { continue };
         for (label, order) in labels.iter().zip(sort_orders(labels)) {
             let row = Row::of(&c::PG_ENUM)
@@ -128,7 +132,7 @@ pub(super) fn enums(catalog: &Catalog) -> Vec<Vec<Datum>> {
 
 /// pg_class: composite types have a row there, too.
 pub(super) fn classes(catalog: &Catalog) -> impl Iterator<Item = Vec<Datum>> + '_ {
-    catalog.user_types().filter_map(|ty| {
+    listed_types(catalog).filter_map(|ty| {
         let attributes = ty.attributes()?;
         let row = Row::of(&c::PG_CLASS)
             .set("oid", relation_of(ty.id))
@@ -148,7 +152,7 @@ pub(super) fn classes(catalog: &Catalog) -> impl Iterator<Item = Vec<Datum>> + '
 
 /// pg_attribute of composite types
 pub(super) fn attributes(catalog: &Catalog, rows: &mut Vec<Vec<Datum>>) {
-    for ty in catalog.user_types() {
+    for ty in listed_types(catalog) {
         for (at, own) in ty.attributes().into_iter().flatten().enumerate() {
             let row = attribute(relation_of(ty.id), at, &own.name, own.ty);
             rows.push(match own.domain {

@@ -164,7 +164,10 @@ pub async fn declare(
     deadline: Option<Instant>,
 ) -> Result<Option<PendingRows>, Failure> {
     let is_remote = backend.accesses_remote_tables(whole);
+    // The catalog may change before the first fetch.
+    let reads_catalog = whole.bound.as_ref().is_some_and(|bound| bound.flags.system);
     let is_excluded = backend.is_in_past()
+        || reads_catalog && !whole.locks() && !whole.has_side_effects()
         || backend.activity.participant.get()
         || is_remote && (whole.locks() || !whole.has_side_effects());
     if is_excluded || !has_effects(whole, query) {

@@ -325,6 +325,10 @@ impl Host for SessionHost<'_> {
         self.facts.settings().explicit_value(slots::ORIGIN_SETTING).unwrap_or_default()
     }
 
+    fn facts(&self) -> Option<&dyn std::any::Any> {
+        Some(&**self.facts.get())
+    }
+
     fn is_moving_rows(&self) -> bool {
         crate::moved_rows::is_moving_rows(self.facts.settings(), self.facts.activity)
     }
