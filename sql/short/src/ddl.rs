@@ -33,12 +33,17 @@ use crate::scratch::Scratch;
 use crate::shape::{Entry, IndexRef, IndexShape, KeyPart, TableShape};
 use crate::write::messages::{self, ErrorContext};
 
+#[doc(hidden)]
+pub mod batch;
 mod domain;
+#[doc(hidden)]
+pub mod parallel;
 mod rewrite;
 mod task;
 #[doc(hidden)]
 pub mod verify;
 
+use batch::Batch;
 pub use rewrite::NewValues;
 pub use task::Task;
 
@@ -130,7 +135,7 @@ impl DataContext<'_> {
         let mut batch = Batch::default();
         {
             let mut cursor = self.shard.scan(self.txn, space, place.rest(), Direction::Forward)?;
-            while !batch.is_full() {
+            while !batch.is_full(BATCH_ROWS) {
                 let Some(entry) = cursor.next()? else { break };
                 batch.push(entry.key, entry.value);
             }
@@ -139,7 +144,7 @@ impl DataContext<'_> {
         for (rows, (key, row)) in (1..).zip(batch.iter()) {
             f(self, key, row)?;
             let is_last = rows == batch.len();
-            if (is_last && batch.is_full()) || (!is_last && Instant::now() >= end) {
+            if (is_last && batch.is_full(BATCH_ROWS)) || (!is_last && Instant::now() >= end) {
                 return Ok(place.advance(Some(key.to_vec()), rows));
             }
         }
@@ -174,36 +179,6 @@ impl DataContext<'_> {
 
 /// A callback that receives a key and an encoded row.
 type RowFn<'f> = dyn FnMut(&mut DataContext<'_>, &[u8], &[u8]) -> Result<(), Stop> + 'f;
-
-/// Keys and rows, concatenated in one buffer.
-#[derive(Default)]
-struct Batch {
-    bytes: Vec<u8>,
-    /// The end offsets of each key and row.
-    ends: Vec<(usize, usize)>,
-}
-
-impl Batch {
-    fn len(&self) -> usize {
-        self.ends.len()
-    }
-
-    fn is_full(&self) -> bool {
-        self.len() >= BATCH_ROWS || self.bytes.len() >= BATCH_BYTES
-    }
-
-    fn push(&mut self, key: &[u8], row: &[u8]) {
-        self.bytes.extend_from_slice(key);
-        let key_end = self.bytes.len();
-        self.bytes.extend_from_slice(row);
-        self.ends.push((key_end, self.bytes.len()));
-    }
-
-    fn iter(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
-        let starts = std::iter::once(0).chain(self.ends.iter().map(|(_, end)| *end));
-        starts.zip(&self.ends).map(|(start, (key, row))| (&self.bytes[start..*key], &self.bytes[*key..*row]))
-    }
-}
 
 /// Captures the next batch of a table's rows as inserts.
 #[doc(hidden)]
@@ -483,10 +458,7 @@ fn check_foreign_key(
     let reference = planner.parent(key).map_err(unsupported)?;
     let (parent, which) = (reference.parent.clone(), reference.which);
     if place.is_start() {
-        data.shard.guard(data.txn, parent.space(which), KeyRange::ALL)?;
-        for partition in data.catalog.descendants(&parent.table) {
-            data.shard.guard(data.txn, partition_space(data.catalog, (&parent, which), partition)?, KeyRange::ALL)?;
-        }
+        guard_parent(data, &parent, which)?;
     }
     let (mut wanted, mut last, mut found) = (Vec::new(), Vec::new(), Vec::new());
     data.check_each(table, place, &mut |row| {
@@ -511,6 +483,15 @@ fn check_foreign_key(
         std::mem::swap(&mut wanted, &mut last);
         Ok(())
     })
+}
+
+/// Makes the commit fail if the referenced keys change.
+fn guard_parent(data: &DataContext<'_>, parent: &TableShape, which: IndexRef) -> Result<(), Stop> {
+    data.shard.guard(data.txn, parent.space(which), KeyRange::ALL)?;
+    for partition in data.catalog.descendants(&parent.table) {
+        data.shard.guard(data.txn, partition_space(data.catalog, (parent, which), partition)?, KeyRange::ALL)?;
+    }
+    Ok(())
 }
 
 /// CREATE TABLE AS: inserts rows, with one value per column, into a new table without a primary key or indexes.

@@ -265,7 +265,9 @@ impl WriteSet {
     }
 
     fn find(&self, space: SpaceId, key: &[u8]) -> Option<u32> {
-        let entry = self.order.at(self.lower_bound(space, key))?;
+        // COPY tests each key for a duplicate, and its keys often ascend.
+        let place = if self.entries.len() > 64 { self.place_for(space, key) } else { self.lower_bound(space, key) };
+        let entry = self.order.at(place)?;
         (self.compare(entry, space, key) == Ordering::Equal).then_some(entry)
     }
 

@@ -239,13 +239,16 @@ pub(crate) async fn run_ddl_task(
     task: &Task,
     deadline: Option<Instant>,
 ) -> Result<(), Interruption> {
+    if Box::pin(super::parallel::try_run(backend, task, deadline)).await? {
+        return Ok(());
+    }
     run_steps(backend, |backend, place| step_ddl_task(backend, task, place), deadline).await
 }
 
 /// Repeats a step of a table scan until it is done.
 pub(crate) async fn run_steps(
     backend: &mut Backend,
-    step: impl Fn(&mut Backend, &mut ScanPosition) -> Result<Step, Stop>,
+    mut step: impl FnMut(&mut Backend, &mut ScanPosition) -> Result<Step, Stop>,
     deadline: Option<Instant>,
 ) -> Result<(), Interruption> {
     let mut place = ScanPosition::default();

@@ -23,6 +23,7 @@ pub mod lock_order;
 pub(crate) mod materialized;
 pub(crate) mod move_schema;
 pub mod online;
+mod parallel;
 mod partition;
 mod policy;
 pub(crate) mod privileges;

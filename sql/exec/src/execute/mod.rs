@@ -21,6 +21,8 @@ pub mod stages;
 pub mod statements;
 mod step;
 pub mod suspended;
+#[doc(hidden)]
+pub mod workers;
 
 pub use crate::compat::row_calls;
 #[doc(hidden)]

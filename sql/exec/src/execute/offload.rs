@@ -116,11 +116,19 @@ pub async fn run_on_pool<T: Send + 'static>(
     deadline: Option<Instant>,
     work: impl FnOnce(&EvalContext<'_>) -> T + Send + 'static,
 ) -> Result<T, SqlError> {
+    let awaited = std::sync::Arc::new(());
+    let host = pool_host(backend, &awaited);
+    let settings = backend.settings.decoded().eval.clone();
+    let work = move || guard::run(|| host.limits(), || Ok(work(&EvalContext { settings: &settings, host: &host })));
+    backend.interruptible(deadline, backend.core.analytics.compute(work)).await??
+}
+
+/// Copies the session state for other threads. Their work stops once `awaited` is dropped.
+pub(super) fn pool_host(backend: &Backend, awaited: &std::sync::Arc<()>) -> PoolHost {
     let catalog = backend.catalog();
     let facts = backend.session_facts(&catalog).get().clone();
-    let awaited = std::sync::Arc::new(());
-    let host = PoolHost {
-        awaited: std::sync::Arc::downgrade(&awaited),
+    PoolHost {
+        awaited: std::sync::Arc::downgrade(awaited),
         catalog,
         facts,
         positions: rustc_hash::FxHashMap::default(),
@@ -132,8 +140,5 @@ pub async fn run_on_pool<T: Send + 'static>(
         set_config: std::sync::Arc::default(),
         domains: backend.core.domains.clone(),
         memory: backend.memory_quota(),
-    };
-    let settings = backend.settings.decoded().eval.clone();
-    let work = move || guard::run(|| host.limits(), || Ok(work(&EvalContext { settings: &settings, host: &host })));
-    backend.interruptible(deadline, backend.core.analytics.compute(work)).await??
+    }
 }

@@ -1,9 +1,11 @@
 //! An incremental reader of COPY's text and CSV formats. The input may be split at any byte. See "File Formats" in
 //! PostgreSQL's documentation of COPY.
 
+use std::borrow::Cow;
 use std::ops::Range;
 
 use cairn_sql_parser::utility::CopyFormat;
+use cairn_sql_types::io::utf8;
 use cairn_sql_types::{SqlError, SqlState};
 
 /// The maximum length of a line, as in PostgreSQL.
@@ -45,6 +47,9 @@ enum Ending {
 
 /// One field of a row; `None` is NULL.
 pub type Field = Option<String>;
+
+/// A field that borrows from its line unless it has quotes or escapes.
+type LineField<'l> = Option<Cow<'l, str>>;
 
 /// The length of a complete line without and with its line ending.
 type LineLengths = (usize, usize);
@@ -100,6 +105,24 @@ impl LineReader {
     /// Returns the next row, or `None` if no complete line is buffered. `last` means that no more input will follow.
     /// Fails with 22P04 for a malformed line and 22021 for invalid encoding.
     pub fn next(&mut self, last: bool) -> Result<Option<Vec<Field>>, SqlError> {
+        if self.next_line(last)?.is_none() {
+            return Ok(None);
+        }
+        let mut fields = Vec::new();
+        Self::split(&self.buffer[self.last.clone()], &self.format, &mut fields)?;
+        Ok(Some(fields.into_iter().map(|field| field.map(Cow::into_owned)).collect()))
+    }
+
+    /// Replaces `fields` with those of a line that [`Self::next_line`] has returned.
+    #[doc(hidden)]
+    pub fn split<'l>(line: &'l [u8], format: &CopyFormat, fields: &mut Vec<LineField<'l>>) -> Result<(), SqlError> {
+        fields.clear();
+        if format.csv { csv_fields(line, format, fields) } else { text_fields(line, format, fields) }
+    }
+
+    /// Like [`Self::next`], but does not split the line.
+    #[doc(hidden)]
+    pub fn next_line(&mut self, last: bool) -> Result<Option<&[u8]>, SqlError> {
         if self.ended {
             return Ok(None);
         }
@@ -118,14 +141,9 @@ impl LineReader {
         if self.ended && line == 0 {
             return Ok(None);
         }
-        let bytes = &self.buffer[start..start + line];
-        let fields = match self.format.csv {
-            true => csv_fields(bytes, &self.format),
-            false => text_fields(bytes, &self.format),
-        };
         self.consumed += length;
         self.searched = 0;
-        fields.map(Some)
+        Ok(Some(&self.buffer[start..start + line]))
     }
 
     /// Returns the 1-based number of the last line read, or 0 before the first.
@@ -148,10 +166,9 @@ impl LineReader {
     fn find_line(&mut self, last: bool) -> Result<Option<LineLengths>, SqlError> {
         let csv = self.format.csv;
         let (quote, escape) = (self.format.quote, self.format.escape);
-        let plain = |byte: &u8| !matches!(*byte, b'\\' | b'\r' | b'\n') && *byte != quote && *byte != escape;
         loop {
             let rest = &self.buffer[self.consumed + self.searched..];
-            let skipped = rest.iter().position(|byte| !plain(byte)).unwrap_or(rest.len());
+            let skipped = length_without(rest, [b'\\', b'\r', b'\n', quote, escape]);
             self.searched += skipped;
             let rest = &rest[skipped..];
             let Some(&byte) = rest.first() else { break };
@@ -245,15 +262,27 @@ fn bad(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message)
 }
 
-fn text(bytes: &[u8]) -> Result<String, SqlError> {
-    cairn_sql_types::io::utf8(bytes).map(str::to_owned)
+/// Returns the number of leading bytes that are none of `stops`. Whole blocks are tested without branches, so that the
+/// compiler vectorizes them.
+#[inline]
+fn length_without<const N: usize>(bytes: &[u8], stops: [u8; N]) -> usize {
+    let is_stop = |byte: &u8| stops.iter().fold(false, |found, stop| found | (byte == stop));
+    let is_plain = |block: &&[u8; 16]| !block.iter().fold(false, |found, byte| found | is_stop(byte));
+    let plain = 16 * bytes.as_chunks::<16>().0.iter().take_while(is_plain).count();
+    bytes[plain..].iter().position(is_stop).map_or(bytes.len(), |at| plain + at)
 }
 
-fn text_fields(line: &[u8], format: &CopyFormat) -> Result<Vec<Field>, SqlError> {
-    let mut fields = Vec::new();
+fn text(bytes: Cow<'_, [u8]>) -> Result<Cow<'_, str>, SqlError> {
+    match bytes {
+        Cow::Borrowed(bytes) => utf8(bytes).map(Cow::Borrowed),
+        Cow::Owned(bytes) => utf8(&bytes).map(|text| Cow::Owned(text.to_owned())),
+    }
+}
+
+fn text_fields<'l>(line: &'l [u8], format: &CopyFormat, fields: &mut Vec<LineField<'l>>) -> Result<(), SqlError> {
     let mut start = 0;
     loop {
-        let mut end = start;
+        let mut end = start + length_without(&line[start..], [format.delimiter, b'\\']);
         let mut escaped = false;
         while end < line.len() && line[end] != format.delimiter {
             if line[end] == b'\\' {
@@ -265,18 +294,18 @@ fn text_fields(line: &[u8], format: &CopyFormat) -> Result<Vec<Field>, SqlError>
         let raw = &line[start..end.min(line.len())];
         fields.push(text_field(raw, escaped, format)?);
         if end >= line.len() {
-            return Ok(fields);
+            return Ok(());
         }
         start = end + 1;
     }
 }
 
-fn text_field(raw: &[u8], escaped: bool, format: &CopyFormat) -> Result<Field, SqlError> {
+fn text_field<'l>(raw: &'l [u8], escaped: bool, format: &CopyFormat) -> Result<LineField<'l>, SqlError> {
     if raw == format.null.as_bytes() {
         return Ok(None);
     }
     if !escaped {
-        return text(raw).map(Some);
+        return text(Cow::Borrowed(raw)).map(Some);
     }
     let mut out = Vec::with_capacity(raw.len());
     let mut bytes = raw.iter().copied().peekable();
@@ -298,7 +327,7 @@ fn text_field(raw: &[u8], escaped: bool, format: &CopyFormat) -> Result<Field, S
             Some(other) => out.push(other),
         }
     }
-    text(&out).map(Some)
+    text(Cow::Owned(out)).map(Some)
 }
 
 /// Consumes up to `digits` more digits of an octal or hexadecimal escape. The value is truncated to a byte, as in
@@ -312,43 +341,44 @@ fn number(mut value: u32, radix: u32, digits: usize, bytes: &mut std::iter::Peek
     (value & 0xff) as u8
 }
 
-fn csv_fields(line: &[u8], format: &CopyFormat) -> Result<Vec<Field>, SqlError> {
-    let mut fields = Vec::new();
+/// Removes the quotes of the CSV field at the start of `line`. Also returns the field's length in the line.
+fn unquote(line: &[u8], format: &CopyFormat) -> Result<(Vec<u8>, usize), SqlError> {
+    let (mut out, mut at, mut quoted) = (Vec::new(), 0, false);
+    loop {
+        let plain = length_without(&line[at..], [format.quote, if quoted { format.escape } else { format.delimiter }]);
+        out.extend_from_slice(&line[at..at + plain]);
+        at += plain;
+        match line[at..] {
+            [] if quoted => return Err(bad("unterminated CSV quoted field")),
+            [byte, next, ..] if quoted && byte == format.escape && is_escapable(next, format) => {
+                out.push(next);
+                at += 1;
+            }
+            [byte, ..] if byte == format.quote => quoted = !quoted,
+            [byte, ..] if quoted => out.push(byte),
+            _ => return Ok((out, at)),
+        }
+        at += 1;
+    }
+}
+
+fn csv_fields<'l>(line: &'l [u8], format: &CopyFormat, fields: &mut Vec<LineField<'l>>) -> Result<(), SqlError> {
     let mut at = 0;
     loop {
-        let mut out = Vec::new();
-        let mut saw_quote = false;
-        let mut quoted = false;
-        while at < line.len() {
-            let byte = line[at];
-            if quoted {
-                if byte == format.escape && line.get(at + 1).is_some_and(|next| is_escapable(*next, format)) {
-                    out.push(line[at + 1]);
-                    at += 1;
-                } else if byte == format.quote {
-                    quoted = false;
-                } else {
-                    out.push(byte);
-                }
-            } else if byte == format.quote {
-                (quoted, saw_quote) = (true, true);
-            } else if byte == format.delimiter {
-                break;
-            } else {
-                out.push(byte);
-            }
-            at += 1;
-        }
-        if quoted {
-            return Err(bad("unterminated CSV quoted field"));
-        }
+        let plain = length_without(&line[at..], [format.delimiter, format.quote]);
+        let saw_quote = line.get(at + plain) == Some(&format.quote);
+        let (out, length): (Cow<'l, [u8]>, usize) = match saw_quote {
+            true => unquote(&line[at..], format).map(|(out, length)| (Cow::Owned(out), length))?,
+            false => (Cow::Borrowed(&line[at..at + plain]), plain),
+        };
+        at += length;
         let column = fields.len();
         let nullable =
             if saw_quote { format.force_null.contains(&column) } else { !format.force_not_null.contains(&column) };
-        let is_null = nullable && out == format.null.as_bytes();
-        fields.push(if is_null { None } else { Some(text(&out)?) });
+        let is_null = nullable && *out == *format.null.as_bytes();
+        fields.push(if is_null { None } else { Some(text(out)?) });
         if at >= line.len() {
-            return Ok(fields);
+            return Ok(());
         }
         at += 1;
     }
