@@ -87,13 +87,7 @@ impl ReadTask {
                 let mut row = Vec::new();
                 Ok(usize::from(self.engine.get(self.space, key, self.at, &mut row)?))
             }
-            What::Keys(keys) => {
-                let mut rows = 0;
-                for key in keys {
-                    rows += usize::from(self.engine.get(self.space, key, self.at, &mut Vec::new())?);
-                }
-                Ok(rows)
-            }
+            What::Keys(keys) => self.engine.load_keys(self.space, keys, self.at),
             What::Range { range, direction, rows_max } => self.run_range(range.as_range(), *direction, *rows_max),
         }
     }

@@ -174,3 +174,23 @@ fn in_turns(world: &mut World, cold: &Cold, text: &str) -> (usize, usize, u64) {
         }
     }
 }
+
+#[test]
+fn only_the_needed_rows_are_fetched() {
+    let engine = Arc::new(OnDisk::in_memory(Cold::default()));
+    let mut world = World::over(engine.clone());
+    let columns = ["id", "code", "v"].map(|name| (name, TypeId::INT4, true)).to_vec();
+    world.table(NewTable { name: "t", columns, key: vec!["id"], uniques: vec![vec!["code"]], ..NewTable::default() });
+    for id in 0..300 {
+        run(&mut world, &format!("insert into t values ({id}, {id}, {id})"));
+    }
+    for (text, value, rounds, keys) in [
+        ("select sum(id) from t where code in (1, 2, 3, 4)", "10", 1, 4),
+        ("select sum(v) from t where code in (1, 2, 3, 4)", "10", 2, 8),
+        ("select v from t where code >= 0 order by code limit 1 offset 299", "299", 1, 1),
+    ] {
+        engine.habits.chill();
+        assert_eq!(run(&mut world, text), (vec![value.to_owned()], rounds), "{text}");
+        assert_eq!(engine.habits.warm.lock().unwrap().len(), keys, "{text}");
+    }
+}

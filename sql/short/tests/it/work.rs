@@ -12,7 +12,8 @@ use cairn_txn::Isolation;
 const BUDGET: u64 = 600;
 
 /// Statements and their row counts. Each customer has five orders, and each order has two lines.
-const STATEMENTS: [(&str, u64); 21] = [
+const STATEMENTS: [(&str, u64); 22] = [
+    ("select * from orders order by placed limit 5 offset 900", 5),
     ("select * from orders where (1 > 0 or placed = 9) and (2 < 1 or customer = 7) order by id limit 3", 3),
     ("select (select count(*) from orders where c.id < 0 or customer = c.id) from customer c where id = 7", 1),
     (
