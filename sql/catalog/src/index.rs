@@ -21,18 +21,17 @@ pub enum Method {
     Hash,
     /// An inverted index.
     Gin,
-    /// A generalized search tree. It is an inverted index on trigrams, `hstore` and `tsvector`, and otherwise only a
-    /// definition.
+    /// A generalized search tree. It is stored as an inverted index.
     Gist,
-    /// A space-partitioned search tree. Only the definition is stored.
+    /// A space-partitioned search tree, stored like `gist`.
     Spgist,
-    /// A block range index. Only the definition is stored.
+    /// A block range index, stored like `btree` or `gist`.
     Brin,
     /// The signature index of the extension `bloom`. Only the definition is stored.
     Bloom,
-    /// The graph index of the extension `vector`. Only the definition is stored.
+    /// The graph index of the extension `vector`, stored as a k-means tree.
     Hnsw,
-    /// The inverted file index of the extension `vector`. Only the definition is stored.
+    /// The inverted file index of the extension `vector`, stored like `hnsw`.
     Ivfflat,
 }
 
@@ -203,10 +202,10 @@ impl Index {
 
     /// Returns whether the index stores entries, instead of being only a definition.
     pub fn has_entries(&self) -> bool {
-        self.method.has_entries() && !self.has_outdated_sort_keys() || self.is_exclusion() || self.inverted
+        self.is_ordered() && !self.has_outdated_sort_keys() || self.is_exclusion() || self.inverted
     }
 
-    /// Returns the class that computes the tokens of each key, if the key can have any in an inverted index.
+    /// Returns the class that computes the tokens of each key, if the key can have any in format 1.
     pub fn inverted_classes<'a>(&'a self, table: &'a Table) -> impl Iterator<Item = Option<Class>> + 'a {
         let class =
             |column: &IndexColumn| Class::named(column.operator_class(table, self.method)?.name, column.ty(table).id);
@@ -215,24 +214,19 @@ impl Index {
 
     /// Returns whether CREATE INDEX and REINDEX build this index as an inverted index.
     pub fn can_be_inverted(&self, table: &Table) -> bool {
-        let mut classes = self.inverted_classes(table).flatten();
-        match self.method {
-            Method::Gin => classes.next().is_some(),
-            Method::Gist if !self.is_exclusion() => {
-                classes.any(|class| matches!(class, Class::Trigram | Class::Hstore | Class::Tsvector))
-            }
-            _ => false,
-        }
+        let mut built = self.clone();
+        built.choose_format(table);
+        built.inverted
     }
 
-    /// Returns whether the index implements an EXCLUDE constraint. Its entries then serve only that constraint.
+    /// Returns whether the index implements an EXCLUDE constraint.
     pub fn is_exclusion(&self) -> bool {
         !self.exclusion.is_empty()
     }
 
     /// Returns whether every row of the table can be found through the index.
     pub fn is_total(&self) -> bool {
-        self.method.has_entries() && self.predicate.is_none() && !self.is_exclusion() && !self.has_outdated_sort_keys()
+        self.is_ordered() && self.predicate.is_none() && !self.is_exclusion() && !self.has_outdated_sort_keys()
     }
 
     /// Returns whether non-null keys are unique at all times. A deferrable unique index can have duplicates
@@ -319,6 +313,7 @@ impl Default for Index {
             exclusion: Vec::new(),
             deferral: Deferral::default(),
             inverted: false,
+            key_format: 1,
             sort_keys: None,
             created_at: Timestamp::ZERO,
         }

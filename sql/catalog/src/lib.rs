@@ -59,6 +59,8 @@ mod extension_classes;
 pub mod functions;
 pub mod history;
 mod index;
+#[doc(hidden)]
+pub mod index_keys;
 mod internal_schemas;
 pub mod large_objects;
 #[doc(hidden)]

@@ -269,7 +269,7 @@ pub enum Identity {
 /// entry per token. An index that is only a definition ([`Index::has_entries`]) does not use its space.
 ///
 /// The index of an EXCLUDE constraint has entries of the second form, whatever its method. They contain the columns
-/// that are compared with `=`, followed by the range that is compared with `&&` if that is the only other column.
+/// that are compared with `=`, followed by a form of one that is compared with `&&`.
 #[derive(Clone, Debug)]
 pub struct Index {
     /// The OID.
@@ -302,6 +302,8 @@ pub struct Index {
     pub deferral: Deferral,
     /// Whether the space holds the entries of an inverted index. CREATE INDEX and REINDEX set this when they fill it.
     pub inverted: bool,
+    /// The format of the entries, 1 or 2, as `docs/formats/key.md` specifies. Set whenever the index is built.
+    pub key_format: u32,
     /// Present if the entries contain sort keys of linguistic collations. Set whenever the index is built.
     pub sort_keys: Option<crate::collation::SortKeys>,
     /// See [`Table::rewritten_at`]: snapshots older than this must not use the index.

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::collation::SortKeys;
 use crate::error::CatalogError;
+use crate::index_keys::KEY_FORMAT;
 use crate::operator_class;
 use crate::schema::{Deferral, Index, IndexColumn, IndexExpression, IndexKey, Method, Oid};
 
@@ -54,6 +55,9 @@ pub(crate) struct StoredIndex {
     /// The format of an inverted index's entries. Absent: the index has no such entries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     inverted_format: Option<u32>,
+    /// Absent: 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    key_format: Option<u32>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     sort_keys: Option<SortKeys>,
 }
@@ -121,6 +125,7 @@ impl From<&Index> for StoredIndex {
             exclusion: index.exclusion.iter().map(ToString::to_string).collect(),
             deferrable: deferral_word(index.deferral),
             inverted_format: index.inverted.then_some(inverted::FORMAT),
+            key_format: (index.key_format > 1).then_some(index.key_format),
             sort_keys: index.sort_keys.clone(),
         }
     }
@@ -137,6 +142,9 @@ impl TryFrom<StoredIndex> for Index {
         };
         if stored.inverted_format.is_some_and(|format| format != inverted::FORMAT) {
             return Err(corrupt("an unknown inverted index format"));
+        }
+        if stored.key_format.is_some_and(|format| format != KEY_FORMAT) {
+            return Err(corrupt("an unknown key format"));
         }
         let column = |(column, descending, nulls_first)| IndexColumn {
             key: IndexKey::Column(column),
@@ -176,6 +184,7 @@ impl TryFrom<StoredIndex> for Index {
             exclusion: stored.exclusion.into_iter().map(Arc::from).collect(),
             deferral: deferral_from(stored.deferrable.as_deref())?,
             inverted: stored.inverted_format.is_some(),
+            key_format: stored.key_format.unwrap_or(1),
             sort_keys: stored.sort_keys,
             created_at: Timestamp::ZERO,
         })

@@ -106,6 +106,8 @@ pub struct Decoded {
     pub handover_position: u32,
     /// `cairn.witness`: the tables whose row changes are reported to the coordinator.
     pub captured_tables: Option<Arc<str>>,
+    /// `cairn.delegated_keys`: the foreign keys that this participant leaves to its coordinator.
+    pub(crate) delegated_keys: Option<Arc<str>>,
     /// `cairn.catalog_version`: the version with which the coordinator has routed the statement, or 0.
     pub(crate) catalog_version: u64,
     /// `role`, or `None` for `none`.
@@ -353,8 +355,13 @@ impl Settings {
         if !is_planner_switch {
             others::with_notice(definition.name)?;
         }
-        let is_of_vectors = definition.name.starts_with("hnsw.") || definition.name.starts_with("ivfflat.");
-        let reason = if is_of_vectors { ": vector search is exact" } else { "" };
+        let reason = match definition.name {
+            "hnsw.ef_search" | "ivfflat.probes" => match self.explicit_value("cairn.approximate_search") {
+                Some("on") => return None,
+                _ => " unless cairn.approximate_search is on",
+            },
+            _ => "",
+        };
         let message = || format!("parameter \"{}\" has no effect in Cairn{reason}", definition.name);
         let is_changed = self.value_of(definition) != self.default_of(definition);
         is_changed.then(|| SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message()))
@@ -528,6 +535,7 @@ impl Decoded {
             is_stepwise: false,
             handover_position: 0,
             captured_tables: None,
+            delegated_keys: None,
             catalog_version: 0,
             role: None,
             login: None,
@@ -591,6 +599,9 @@ impl Decoded {
                 self.views = (newest.parse().unwrap_or(0), read.parse().unwrap_or(0));
             }
             "cairn.witness" => self.captured_tables = Some(value).filter(|value| !value.is_empty()).map(Arc::from),
+            "cairn.delegated_keys" => {
+                self.delegated_keys = Some(value).filter(|value| !value.is_empty()).map(Arc::from);
+            }
             "cairn.catalog_version" => self.catalog_version = value.parse().unwrap_or(0),
             "cairn.transaction_start" => {
                 self.eval.transaction_start = value.parse().unwrap_or(self.eval.transaction_start);

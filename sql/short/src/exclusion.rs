@@ -1,21 +1,20 @@
 //! Exclusion constraints: searches for another row for which all of the constraint's operators hold.
 //!
 //! The constraint's index has an entry for every row. Its key consists of the columns compared with `=` (the *group*),
-//! then the range compared with `&&` if that is the only other column, then the row key. Candidates for a conflict are
-//! therefore adjacent:
+//! then the [token](crate::inverted) of a range, shape or network that is compared with `&&`, then the row key. A check
+//! compares the rows of the group whose tokens may overlap, and queries search the entries in the same way.
 //!
-//! ```text
-//! EXCLUDE USING gist (room WITH =, during WITH &&)      new row: room 7, [10, 12)
+//! An entry of format 1 has the range itself instead of the token, if that is the only other column. Existing ranges
+//! are disjoint, so only the two adjacent entries can overlap. Without a token or range, all rows of the group are
+//! compared.
 //!
-//! entries  ..  7 [8,9)   7 [9,11)   |   7 [13,14)   ..  only the two adjacent entries can overlap,
-//!                        ^               ^              because existing ranges are disjoint
-//! ```
-//! With other operators, all rows of the group are compared. A transaction that adds or removes a row locks its group
-//! until it ends, so the check still holds at commit, at every isolation level.
+//! A transaction that adds or removes a row locks its group until it ends, so the check still holds at commit, at every
+//! isolation level.
 
 use std::ops::Bound;
 
 use cairn_base::key::{KeyWriter, prefix_end};
+use cairn_sql_catalog::index_keys::KeyClass;
 use cairn_sql_catalog::schema::{Index, Table};
 use cairn_sql_types::error_cause::ViolationKind;
 use cairn_sql_types::kernel::{Body, EvalContext, Function};
@@ -25,6 +24,7 @@ use cairn_txn::{Direction, KeyRange, Shard, Txn};
 
 use crate::api::Stop;
 use crate::eval::Source;
+use crate::inverted::{Reading, Region, RegionScan, append_token};
 use crate::shape::{IndexShape, KeyPart};
 use crate::text::shown;
 use crate::write::messages::{ErrorContext, key_value, with_table};
@@ -38,8 +38,10 @@ pub(crate) struct Exclusion {
     columns: Vec<(KeyPart, &'static Function)>,
     /// The number of leading key parts that are compared with `=`.
     group: usize,
-    /// Whether the only other element is one range, so that checking the adjacent entries suffices.
+    /// Whether the entries end in the only other element, a range, so that checking the adjacent entries suffices.
     ordered: bool,
+    /// The position and class of the element whose token follows the group.
+    token: Option<(usize, KeyClass)>,
 }
 
 /// The values of the constraint's elements for one row.
@@ -48,7 +50,7 @@ type Values = Vec<Datum>;
 impl Exclusion {
     /// Takes the key parts of all elements, and returns the constraint and the key parts of its index entries. Returns
     /// `None` if the index does not back an exclusion constraint.
-    pub(crate) fn new(index: &Index, parts: &[KeyPart]) -> Option<(Self, Vec<KeyPart>)> {
+    pub(crate) fn new(table: &Table, index: &Index, parts: &[KeyPart]) -> Option<(Self, Vec<KeyPart>)> {
         if !index.is_exclusion() {
             return None;
         }
@@ -65,10 +67,15 @@ impl Exclusion {
                 _ => {}
             }
         }
-        let group = entry.len();
-        let ordered = ranges.len() == 1 && group + 1 == columns.len();
+        let (group, token) = (entry.len(), index.exclusion_token(table));
+        let ordered = token.is_none() && ranges.len() == 1 && group + 1 == columns.len();
         entry.extend(ranges.first().filter(|_| ordered));
-        Some((Self { columns, group, ordered }, entry))
+        Some((Self { columns, group, ordered, token }, entry))
+    }
+
+    /// Returns the column number and class of the token in its entries.
+    pub(crate) fn token(&self) -> Option<(usize, KeyClass)> {
+        self.token.map(|(at, class)| (self.columns[at].0.column, class))
     }
 
     /// Returns whether the constraint compares this column.
@@ -85,10 +92,7 @@ impl Exclusion {
     ) -> Result<Option<Values>, SqlError> {
         let mut values = Vec::with_capacity(self.columns.len());
         for (part, _) in &self.columns {
-            let value = match &index.computed {
-                Some(computed) => computed.part(part.column, row, context)?,
-                None => row.column(part.column)?,
-            };
+            let value = index.value(part.column, row, context)?;
             if value.is_null() {
                 return Ok(None);
             }
@@ -125,6 +129,17 @@ impl Exclusion {
 }
 
 impl IndexShape {
+    /// Appends the token that follows the key parts in the entries of an exclusion constraint, if they have one.
+    pub(crate) fn append_exclusion_token(
+        &self,
+        row: &Source<'_>,
+        context: &EvalContext<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), SqlError> {
+        let Some((column, class)) = self.exclusion.as_ref().and_then(|own| own.token()) else { return Ok(()) };
+        append_token(class, &self.value(column, row, context)?, out)
+    }
+
     /// Returns the key to lock before the row is added to or removed from the index, or `None` if the row cannot
     /// conflict.
     pub(crate) fn group_of(&self, row: &Source<'_>, context: &EvalContext<'_>) -> Result<Option<Vec<u8>>, SqlError> {
@@ -150,11 +165,44 @@ impl IndexShape {
     ) -> Result<(), Stop> {
         let Some(exclusion) = &self.exclusion else { return Ok(()) };
         let Some(values) = exclusion.values(self, row, errors.context)? else { return Ok(()) };
-        let group = exclusion.key(self, &values, exclusion.group)?;
+        let mut found = Vec::new();
+        self.each_candidate((shard, txn), exclusion, &values, &mut |key| {
+            found.clear();
+            if key == own || !shard.get_locked(txn, table.space, key, &mut found)? {
+                return Ok(false);
+            }
+            let other = Source::Row { layout: &table.layout, key, row: &found };
+            if let Some(others) = exclusion.values(self, &other, errors.context)?
+                && exclusion.conflicts(&values, &others, errors.context)?
+            {
+                return Err(self.violation(exclusion, errors, table, (&values, &others), existing).into());
+            }
+            Ok(true)
+        })
+    }
+
+    /// Calls `compare` with the key of each row that can conflict with these values. It returns whether that is the key
+    /// of another row.
+    fn each_candidate(
+        &self,
+        (shard, txn): (&Shard, &Txn),
+        exclusion: &Exclusion,
+        values: &[Datum],
+        compare: &mut dyn FnMut(&[u8]) -> Result<bool, Stop>,
+    ) -> Result<(), Stop> {
+        let group = exclusion.key(self, values, exclusion.group)?;
+        if let Some((at, class)) = exclusion.token {
+            let mut scan =
+                RegionScan::new(self.index.space, &group, &[], class, Region::overlapping(class, &values[at])?);
+            while !scan.is_complete() {
+                scan.step(shard, txn, Reading::Locked, &mut |key| compare(key).map(drop))?;
+            }
+            return Ok(());
+        }
         let end = prefix_end(&group);
         let end = end.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
         let start = Bound::Included(group.as_slice());
-        let place = if exclusion.ordered { exclusion.key(self, &values, self.parts.len())? } else { Vec::new() };
+        let place = if exclusion.ordered { exclusion.key(self, values, self.parts.len())? } else { Vec::new() };
         let ranges = match exclusion.ordered {
             true => vec![
                 (KeyRange { start, end: Bound::Excluded(place.as_slice()) }, Direction::Backward),
@@ -162,25 +210,10 @@ impl IndexShape {
             ],
             false => vec![(KeyRange { start, end }, Direction::Forward)],
         };
-        let mut found = Vec::new();
         for (range, direction) in ranges {
             let mut cursor = shard.scan_locked(txn, self.index.space, range, direction)?;
             while let Some(entry) = cursor.next()? {
-                let key = self.primary_of(entry.key, entry.value)?;
-                if key == own {
-                    continue;
-                }
-                found.clear();
-                if !shard.get_locked(txn, table.space, key, &mut found)? {
-                    continue;
-                }
-                let other = Source::Row { layout: &table.layout, key, row: &found };
-                if let Some(others) = exclusion.values(self, &other, errors.context)?
-                    && exclusion.conflicts(&values, &others, errors.context)?
-                {
-                    return Err(self.violation(exclusion, errors, table, (&values, &others), existing).into());
-                }
-                if exclusion.ordered {
+                if compare(self.primary_of(entry.key, entry.value)?)? && exclusion.ordered {
                     break;
                 }
             }

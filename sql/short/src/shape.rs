@@ -18,7 +18,7 @@ use crate::counters::ShapeCounters;
 use crate::eval::Source;
 use crate::exclusion::Exclusion;
 use crate::index_expr::{IndexExpr, IndexExprs};
-use crate::inverted::InvertedIndex;
+use crate::inverted::{InvertedIndex, split_token};
 
 /// One column of a key and its encoding. Indexed expressions are numbered after the table's columns, see
 /// [`TableShape::expressions`].
@@ -211,7 +211,7 @@ impl IndexShape {
             },
         };
         let mut parts: Vec<KeyPart> = index.columns.iter().enumerate().map(part).collect();
-        let exclusion = Exclusion::new(index, &parts).map(|(exclusion, entry)| {
+        let exclusion = Exclusion::new(table, index, &parts).map(|(exclusion, entry)| {
             parts = entry;
             Box::new(exclusion)
         });
@@ -245,9 +245,21 @@ impl IndexShape {
         context: &EvalContext<'_>,
         out: &mut Vec<u8>,
     ) -> Result<Option<bool>, SqlError> {
+        let has_null = match &self.computed {
+            None => Some(encode(&self.parts, row, out)?),
+            Some(computed) => computed.encode(&self.parts, row, context, out)?,
+        };
+        if self.exclusion.is_some() && has_null.is_some() {
+            self.append_exclusion_token(row, context, out)?;
+        }
+        Ok(has_null)
+    }
+
+    /// Returns the value of a column or an indexed expression, by its column number.
+    pub(crate) fn value(&self, column: usize, row: &Source<'_>, context: &EvalContext<'_>) -> Result<Datum, SqlError> {
         match &self.computed {
-            None => encode(&self.parts, row, out).map(Some),
-            Some(computed) => computed.encode(&self.parts, row, context, out),
+            Some(computed) => computed.part(column, row, context),
+            None => row.column(column),
         }
     }
 
@@ -278,13 +290,10 @@ impl IndexShape {
         for part in &self.parts {
             skip(&part.encoding, &mut reader)?;
         }
-        Ok(reader.rest())
-    }
-
-    /// Returns whether all indexed values can be decoded from an entry's key.
-    pub(crate) fn is_decodable(&self) -> bool {
-        let plain = self.computed.as_ref().is_none_or(|computed| computed.expressions.is_empty());
-        plain && self.parts.iter().all(|part| is_lossless(part.encoding.ty))
+        match self.exclusion.as_ref().and_then(|exclusion| exclusion.token()) {
+            Some((_, class)) => Ok(split_token(class, reader.rest())?.1),
+            None => Ok(reader.rest()),
+        }
     }
 }
 
@@ -292,7 +301,7 @@ impl IndexShape {
 pub(crate) fn is_lossless(ty: TypeId) -> bool {
     let ty = ty.element().unwrap_or(ty);
     !matches!(
-        ty,
+        ty.subtype().unwrap_or(ty),
         TypeId::NUMERIC
             | TypeId::FLOAT4
             | TypeId::FLOAT8
@@ -349,16 +358,20 @@ pub(crate) fn skip(column: &KeyColumn, reader: &mut KeyReader<'_>) -> Result<(),
             reader.take_i64(column.order).map(drop)
         }
         TypeId::UUID => reader.take_uuid(column.order).map(drop),
+        TypeId::TEXT | TypeId::VARCHAR | TypeId::BPCHAR | TypeId::BYTEA => reader.take_bytes(column.order).map(drop),
         _ => return decode_value(column.ty, column.order, reader).map(drop),
     }
     .map_err(damaged)
 }
 
-/// Decodes a key into `values`, at the positions of its table columns.
+/// Decodes a key into `values`, at the positions of its table columns. Indexed expressions are skipped.
 pub(crate) fn decode_key(parts: &[KeyPart], key: &[u8], values: &mut [Datum]) -> Result<(), SqlError> {
     let mut reader = KeyReader::new(key);
     for part in parts {
-        values[part.column] = part.encoding.decode(&mut reader)?;
+        match values.get_mut(part.column) {
+            Some(value) => *value = part.encoding.decode(&mut reader)?,
+            None => skip(&part.encoding, &mut reader)?,
+        }
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! `cairn_unbuilt_index`: inverted indexes that an earlier release stored without entries, and indexes with the sort
+//! `cairn_unbuilt_index`: indexes that an earlier release stored without entries, and indexes with the sort
 //! keys of another ICU version. They are neither maintained nor used until REINDEX builds them. Startup does not build
 //! them, because that could exhaust memory.
 
@@ -23,10 +23,7 @@ pub fn reindex_commands(catalog: &Catalog) -> Vec<String> {
 fn unbuilt(catalog: &Catalog) -> impl Iterator<Item = (&str, &Table, &Index)> {
     catalog.tables().flat_map(move |table| {
         let schema = catalog.schema_by_oid(table.schema).map_or("", |schema| &*schema.name);
-        let unbuilt = table
-            .indexes
-            .iter()
-            .filter(move |index| !index.inverted && index.can_be_inverted(table) || index.has_outdated_sort_keys());
+        let unbuilt = table.indexes.iter().filter(move |index| !index.has_entries() && index.can_be_built(table));
         unbuilt.map(move |index| (schema, &**table, &**index))
     })
 }

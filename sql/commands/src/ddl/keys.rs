@@ -21,7 +21,9 @@ impl DdlContext<'_> {
         let oid = self.edit.new_oid().map_err(stop_from_catalog_error)?;
         let constraint = constraint.then(|| self.edit.new_oid()).transpose().map_err(stop_from_catalog_error)?;
         let sort_keys = self.catalog().sort_keys_for(table, index);
-        Ok(Index { oid, space, constraint, sort_keys, inverted: index.can_be_inverted(table), ..index.clone() })
+        let mut index = Index { oid, space, constraint, sort_keys, ..index.clone() };
+        index.choose_format(table);
+        Ok(index)
     }
 
     pub(crate) fn create_index(&mut self, table: &Arc<Table>, index: &Index, exists: bool) -> DdlResult {

@@ -54,8 +54,12 @@ impl DdlContext<'_> {
         changed.columns.iter_mut().for_each(|column| column.missing = None);
         changed.layout = Table::layout_of(&changed.columns);
         for at in 0..changed.indexes.len() {
-            let sort_keys = self.catalog().sort_keys_for(&changed, &changed.indexes[at]);
-            Arc::make_mut(&mut changed.indexes[at]).sort_keys = sort_keys;
+            let mut index = (*changed.indexes[at]).clone();
+            index.sort_keys = self.catalog().sort_keys_for(&changed, &index);
+            if index.has_entries() {
+                index.choose_format(&changed);
+            }
+            changed.indexes[at] = Arc::new(index);
         }
         self.give_new_spaces(&mut changed)?;
         let new = self.edit.put_table(changed).map_err(stop_from_catalog_error)?;

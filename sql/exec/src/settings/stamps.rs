@@ -45,8 +45,16 @@ pub const FORWARDED: [&str; 13] = [
 ];
 
 /// Rarely used settings, which shards receive only once the session has changed them.
-pub const FORWARDED_IF_SET: [&str; 5] =
-    ["cairn.replication_origin", "cairn.restoring", "quote_all_identifiers", "xmlbinary", "xmloption"];
+pub const FORWARDED_IF_SET: [&str; 8] = [
+    "cairn.approximate_search",
+    "cairn.replication_origin",
+    "cairn.restoring",
+    "hnsw.ef_search",
+    "ivfflat.probes",
+    "quote_all_identifiers",
+    "xmlbinary",
+    "xmloption",
+];
 
 /// One hash for each group of settings.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -127,6 +127,7 @@ static DEFINITIONS: &[Definition] = &[
         "Shows the time limit for client authentication (instance.pg.authentication_timeout).",
     ),
     setting("bytea_output", "hex", Kind::Enum(&["hex", "escape"]), "Sets the output format for bytea."),
+    setting("cairn.approximate_search", "off", Kind::Bool, "Lets vector indexes miss some of the nearest rows."),
     superuser_only(setting(
         "cairn.audit",
         "off",
@@ -313,6 +314,7 @@ static DEFINITIONS: &[Definition] = &[
         "Sets the start time of the coordinator's transaction, in microseconds since 2000.",
     ),
     participant_setting("cairn.catalog_version", "Sets the version of the coordinator's catalog."),
+    participant_setting("cairn.delegated_keys", "Lists the foreign keys that the coordinator enforces."),
     participant_setting("cairn.memory_budget", "Sets the memory that the coordinator's role has left, in kilobytes."),
     participant_setting("cairn.moment", "Makes statements reuse the snapshot of the previous statement."),
     participant_setting("cairn.views", "Makes queries ignore the transaction's writes after a numbered statement."),

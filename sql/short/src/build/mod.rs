@@ -7,9 +7,11 @@
 mod expression;
 mod from;
 mod grouping;
+mod inverted;
 mod partitions;
 mod query;
 mod select;
+mod system;
 mod table;
 mod write;
 
@@ -24,15 +26,17 @@ use rustc_hash::FxHashMap;
 use crate::exec::basic::{Filter, Project, Values};
 use crate::exec::cte::CtePlan;
 use crate::exec::evaluator::Subplan;
+use crate::exec::instrument::Instrument;
 use crate::exec::register::RegisterId;
 use crate::exec::{Node, OperatorPlan};
-use crate::explain::{Explain, Names};
+use crate::explain::{Explain, Names, NodeKind};
+use crate::plan::cost::Cost;
 use crate::plan::query::Demand;
 use crate::plan::{Kind, NotShort, Planned, Planner};
 
 pub(crate) use partitions::BranchTemplate;
 pub(crate) use select::row_locks;
-pub(crate) use table::column_read_set;
+pub(crate) use table::{column_read_set, covers};
 pub(crate) use write::arbiters;
 
 /// Who finds the rows of a write.
@@ -65,6 +69,7 @@ pub(crate) struct Profile {
     /// The tables that are scanned completely.
     pub(crate) walked: Vec<SpaceId>,
     pub(crate) micros: f64,
+    pub(crate) analytics_surcharge: f64,
 }
 
 /// An operator under construction.
@@ -99,6 +104,8 @@ struct Builder<'p> {
     /// The number of built parts that have side effects or need the session. Rows are not read ahead through them.
     effects: usize,
     may_nest: bool,
+    /// Whether a fallback is being built. It has no fallbacks of its own.
+    in_fallback: bool,
     names: Names,
     profile: Profile,
 }
@@ -120,6 +127,7 @@ pub(crate) fn statement(planner: &Planner<'_>, statement: &Statement, rows: Rows
     if builder.registers.len() > usize::from(u16::MAX) {
         return Err(NotShort("a statement with this many relations"));
     }
+    let root = root.measured(planner.is_measured);
     let is_index_only = builder.set_row_usage();
     let width = statement.returned_columns().map(<[_]>::len).or(matches!(statement, Statement::Query(_)).then_some(0));
     let Builder { registers, subplans, ctes, may_nest, names, mut profile, .. } = builder;
@@ -138,11 +146,24 @@ impl Stream {
 
     /// Puts an operator with the same row on top. Without a title, EXPLAIN does not show it.
     fn wrap(self, title: Option<&str>, operator: impl FnOnce(Node) -> Node) -> Self {
-        let explain = match title {
-            Some(title) => Explain::new(title).over(self.explain),
-            None => self.explain,
-        };
-        Self { node: operator(self.node), explain, registers: self.registers }
+        match title {
+            Some(title) => self.below(title.into(), operator),
+            None => Self { node: operator(self.node), ..self },
+        }
+    }
+
+    /// Puts an operator with the same row on top, which EXPLAIN shows.
+    fn below(self, kind: NodeKind, operator: impl FnOnce(Node) -> Node) -> Self {
+        let (is_measured, explain) = (self.explain.counters.is_some(), Explain::new(kind).over(self.explain));
+        Self { node: operator(self.node), explain, registers: self.registers }.measured(is_measured)
+    }
+
+    /// Counts the rows and the time of the topmost operator, if `is_measured` is set.
+    fn measured(mut self, is_measured: bool) -> Self {
+        if is_measured {
+            self.node = Instrument::plan(self.node, self.explain.counters.insert(Arc::default()).clone());
+        }
+        self
     }
 }
 
@@ -164,6 +185,7 @@ impl<'p> Builder<'p> {
             tables: Vec::new(),
             effects: 0,
             may_nest: false,
+            in_fallback: false,
             names: Names::default(),
             profile: Profile::default(),
         }
@@ -174,6 +196,11 @@ impl<'p> Builder<'p> {
         let path = self.planner.query(query, &Demand::all(false))?;
         self.profile.micros += path.cost.per_loop(1.0);
         self.query(query, &path)
+    }
+
+    /// Records the planner's estimate for the topmost operator.
+    fn estimated(&self, stream: Stream, cost: Cost) -> Stream {
+        Stream { explain: stream.explain.estimated(cost), ..stream }.measured(self.planner.is_measured)
     }
 
     fn new_register(&mut self) -> RegisterId {
@@ -201,10 +228,16 @@ impl<'p> Builder<'p> {
     }
 
     /// Builds a source of `rows` rows from their concatenated expressions.
-    fn values<'e>(&mut self, cells: impl IntoIterator<Item = &'e Expr>, rows: usize, title: &str) -> Planned<Stream> {
+    fn values<'e>(
+        &mut self,
+        cells: impl IntoIterator<Item = &'e Expr>,
+        rows: usize,
+        kind: impl Into<NodeKind>,
+    ) -> Planned<Stream> {
         let (cells, output) = (self.expressions(cells)?, self.new_register());
         let node = Values::plan(cells, rows, output);
-        Ok(self.with_subplans(Stream { node, explain: Explain::new(title), registers: vec![output] }))
+        let stream = self.with_subplans(Stream { node, explain: Explain::new(kind), registers: vec![output] });
+        Ok(self.estimated(stream, Cost::of_rows(rows as f64)))
     }
 
     fn filter<'e>(

@@ -9,7 +9,6 @@ use cairn_txn::ColumnReadSet;
 use super::grouping::sort_column;
 use super::{Builder, Stream};
 use crate::exec::Node;
-use crate::exec::inverted_scan::{InvertedPlan, InvertedScan};
 use crate::exec::register::RegisterId;
 use crate::exec::scan::{RowUsage, Scan, ScanChoice, ScanPlan, ScanTarget, ScanUnion};
 use crate::explain::Explain;
@@ -98,17 +97,10 @@ impl Builder<'_> {
                 (ScanUnion::plan(nodes, output), Explain::multi_scan("Index Union Scan", indexes, shape, alias))
             }
             Method::Inverted(search, operands) => {
-                let (operands, fallback) =
-                    (self.expressions(operands)?, self.scan(target, &IndexScan::whole(), may_stop)?);
-                let node = InvertedScan::plan(InvertedPlan {
-                    target: target.clone(),
-                    search: search.clone(),
-                    operands,
-                    fallback,
-                    may_stop,
-                });
+                let fallback = self.scan(target, &IndexScan::whole(), may_stop)?;
+                let node = self.inverted_scan(target, (search, operands), fallback, may_stop)?;
                 let indexes = search.indexes().iter().map(|index| &*index.name);
-                (node, Explain::multi_scan("Inverted Index Scan", indexes, shape, alias))
+                (node, Explain::multi_scan(search.label(), indexes, shape, alias))
             }
             Method::Choice(choice) => self.choice(target, alias, choice, may_stop)?,
         };
@@ -176,7 +168,7 @@ impl Builder<'_> {
 }
 
 /// Returns whether these columns can be decoded from the entries of a secondary index.
-fn covers(shape: &TableShape, index: IndexRef, read: &[usize]) -> bool {
+pub(crate) fn covers(shape: &TableShape, index: IndexRef, read: &[usize]) -> bool {
     shape
         .index(index)
         .is_some_and(|index| !index.may_drift() && has_columns(index.parts.iter().chain(&shape.key), read))

@@ -115,9 +115,8 @@ impl IndexVerification {
             }
         }
         for (at, index) in (shape.indexes.len()..).zip(&shape.inverted) {
-            let mut prefixes = index.prefixes(&row, data.eval)?;
-            prefixes.dedup();
-            lookups.extend(prefixes.iter().map(|prefix| (at, [&prefix[..], key].concat(), Vec::new())));
+            let entries = index.expected_entries((&*data.shard, &*data.txn), data.eval, (key, &row))?;
+            lookups.extend(entries.into_iter().map(|(key, value)| (at, key, value)));
         }
         if !shape.has_row_id() {
             let mut expected = Vec::new();
@@ -131,11 +130,12 @@ impl IndexVerification {
     }
 
     fn count_entries(&mut self, data: &DataContext<'_>, index: usize) -> Result<Step, Stop> {
+        let inverted = index.checked_sub(self.shape.indexes.len()).map(|at| &self.shape.inverted[at]);
         let (start, (index, counts)) = (self.position.clone(), &mut self.indexes[index]);
         let mut cursor = data.shard.scan(data.txn, index.space, start.rest(), Direction::Forward)?;
         for _ in 0..BATCH_ROWS {
             let Some(entry) = cursor.next()? else { return Ok(Step::Done) };
-            counts.stored += 1;
+            counts.stored += u64::from(inverted.is_none_or(|own| own.is_entry(entry.key)));
             self.position.last = Some(entry.key.to_vec());
         }
         Ok(Step::More)

@@ -16,7 +16,6 @@ pub(crate) mod external;
 pub(crate) mod fallback;
 pub(crate) mod function;
 pub(crate) mod instrument;
-pub(crate) mod inverted_scan;
 pub(crate) mod join;
 pub(crate) mod lock;
 pub(crate) mod materialize;

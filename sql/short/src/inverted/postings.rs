@@ -6,20 +6,43 @@
 //!
 //! A key is skipped only because it is absent from a range that a cursor has read and recorded. A concurrent write that
 //! would add it to the result therefore conflicts with the read set.
+//!
+//! The entries of a region are not in primary key order, so its list is unknown until all have been collected. While
+//! only a large region is missing, the scan also returns the row at the target after each step. A rare token beside the
+//! region, or a LIMIT, then ends the search early.
 
+use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
 use cairn_base::SpaceId;
 use cairn_base::key::prefix_end;
-use cairn_txn::{Direction, KeyRange, Shard, Txn};
+use cairn_txn::{Direction, Shard, Txn};
+use smallvec::SmallVec;
 
-use super::entries::{PREFIX_BYTES, Prefix};
-use super::token_range::TokenRange;
+use super::region::{Reading, RegionScan, key_range};
 use crate::api::Stop;
 
 /// The smallest and largest number of keys in a batch.
 const BATCH_KEYS: (usize, usize) = (4, 128);
+
+/// The number of batches of the current size that a read from disk loads.
+const FETCH_BATCHES: usize = 8;
+
+/// The number of collected keys from which a region counts as large.
+const LARGE_REGION_KEYS: usize = 512;
+
+/// A primary key.
+pub(super) type RowKey = SmallVec<[u8; 16]>;
+
+/// Why a search returns a key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Candidate {
+    /// The row has the required entries.
+    Listed,
+    /// The lists that are known do not rule it out.
+    Undecided,
+}
 
 /// What the batches show about the target, from the most to the least promising.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,13 +88,19 @@ impl Node {
     }
 }
 
-/// A position in the entries of one token, or of a range of tokens.
+/// The origin of a list's batches.
+#[derive(Clone, Debug)]
+enum Entries {
+    /// The entries with this prefix.
+    Token(SpaceId, Vec<u8>),
+    /// A region and the keys that have been collected. [`Postings::peek`] shares them.
+    Region(Arc<(RegionScan, BTreeSet<RowKey>)>),
+}
+
+/// A position in the entries of one token, or of a region.
 #[derive(Clone, Debug)]
 pub(super) struct PostingList {
-    space: SpaceId,
-    prefix: Prefix,
-    /// The source of the batches if the list covers a range of tokens. [`Postings::peek`] shares it.
-    range: Option<Arc<TokenRange>>,
+    entries: Entries,
     /// The concatenated primary keys of the batch.
     bytes: Vec<u8>,
     /// The end offset of each key in `bytes`.
@@ -85,12 +114,20 @@ pub(super) struct PostingList {
 }
 
 impl PostingList {
-    pub(super) fn new(space: SpaceId, prefix: Prefix) -> Self {
-        Self { space, prefix, range: None, bytes: Vec::new(), ends: Vec::new(), next: 0, moves: 0, is_last: false }
+    fn new(entries: Entries) -> Self {
+        Self { entries, bytes: Vec::new(), ends: Vec::new(), next: 0, moves: 0, is_last: false }
     }
 
-    pub(super) fn of_range(space: SpaceId, first: Prefix, last: Prefix) -> Self {
-        Self { range: Some(Arc::new(TokenRange::new(first, last))), ..Self::new(space, first) }
+    pub(super) fn of_token(space: SpaceId, prefix: Vec<u8>) -> Self {
+        Self::new(Entries::Token(space, prefix))
+    }
+
+    pub(super) fn of_region(scan: RegionScan) -> Self {
+        Self::new(Entries::Region(Arc::new((scan, BTreeSet::new()))))
+    }
+
+    fn is_collecting_large_region(&self) -> bool {
+        matches!(&self.entries, Entries::Region(own) if !own.0.is_complete() && own.1.len() >= LARGE_REGION_KEYS)
     }
 
     fn head(&self) -> Option<&[u8]> {
@@ -120,81 +157,111 @@ impl PostingList {
     }
 
     /// Reads the batch that starts at `target`. Batches grow while the scan steps through them, and shrink when it
-    /// jumps over them. After an error, the keys read so far form a valid batch.
-    fn read(&mut self, shard: &Shard, txn: &Txn, target: &[u8]) -> Result<(), Stop> {
+    /// jumps over them. After an error, the keys read so far form a valid batch. Adds the memory of collected keys
+    /// to `new_bytes`.
+    fn read(&mut self, shard: &Shard, txn: &Txn, target: &[u8], new_bytes: &mut usize) -> Result<(), Stop> {
         let wanted = if self.moves * 3 > self.ends.len() { self.ends.len() * 2 } else { self.ends.len() / 2 };
         let wanted = wanted.clamp(BATCH_KEYS.0, BATCH_KEYS.1);
         self.bytes.clear();
         self.ends.clear();
         (self.next, self.moves) = (0, 0);
-        if let Some(range) = &mut self.range {
-            if !range.is_complete() {
-                // A look-ahead stops instead of copying the keys.
-                return Arc::get_mut(range).ok_or(Stop::Pause)?.collect(shard, txn, self.space);
-            }
-            for key in range.keys_from(target).take(wanted) {
-                self.bytes.extend_from_slice(key);
-                self.ends.push(self.bytes.len());
-            }
-            self.is_last = self.ends.len() < wanted;
-            return Ok(());
-        }
-        let (start, end) = ([&self.prefix[..], target].concat(), prefix_end(&self.prefix));
-        let end = end.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-        let range = KeyRange { start: Bound::Included(start.as_slice()), end };
-        let mut cursor = shard.scan(txn, self.space, range, Direction::Forward)?;
-        while self.ends.len() < wanted {
-            let Some(entry) = cursor.next()? else {
-                self.is_last = true;
-                break;
-            };
-            self.bytes.extend_from_slice(&entry.key[PREFIX_BYTES..]);
+        let mut add = |key: &[u8]| {
+            self.bytes.extend_from_slice(key);
             self.ends.push(self.bytes.len());
+        };
+        match &mut self.entries {
+            Entries::Token(space, prefix) => read_token((shard, txn), (*space, &prefix[..]), target, wanted, &mut add)?,
+            Entries::Region(own) if own.0.is_complete() => {
+                let following = own.1.range::<[u8], _>((Bound::Included(target), Bound::Unbounded));
+                following.take(wanted).for_each(|key| add(key));
+            }
+            Entries::Region(own) => {
+                // A look-ahead stops instead of copying the keys.
+                let (scan, keys) = Arc::get_mut(own).ok_or(Stop::Pause)?;
+                return scan.step(shard, txn, Reading::Snapshot, &mut |key| {
+                    *new_bytes += usize::from(keys.insert(RowKey::from_slice(key))) * (size_of::<RowKey>() + key.len());
+                    Ok(())
+                });
+            }
         }
+        self.is_last = self.ends.len() < wanted;
         Ok(())
     }
 }
 
+/// Calls `add` with up to `wanted` primary keys from `target` on, of the entries with a prefix.
+fn read_token(
+    (shard, txn): (&Shard, &Txn),
+    (space, prefix): (SpaceId, &[u8]),
+    target: &[u8],
+    wanted: usize,
+    add: &mut impl FnMut(&[u8]),
+) -> Result<(), Stop> {
+    let (start, end) = ([prefix, target].concat(), prefix_end(prefix));
+    let mut cursor = shard.scan(txn, space, key_range(&start, end.as_deref()), Direction::Forward)?;
+    for _ in 0..wanted {
+        match cursor.next().map_err(Stop::from) {
+            Ok(Some(entry)) => add(&entry.key[prefix.len()..]),
+            Ok(None) => break,
+            // A seek into the list of a frequent token needs only the entries at the target.
+            Err(Stop::Fetch(task)) => return Err(Stop::Fetch(Box::new(task.with_rows_max(FETCH_BATCHES * wanted)))),
+            Err(stop) => return Err(stop),
+        }
+    }
+    Ok(())
+}
+
 /// A running search. It returns primary keys in ascending order, without duplicates.
 #[derive(Clone, Debug)]
-pub(crate) struct Postings {
+pub(super) struct Postings {
+    /// The space of the rows.
+    table: SpaceId,
     root: Node,
     lists: Vec<PostingList>,
     target: Vec<u8>,
     /// The list that is considered first for the next read.
     turn: usize,
+    /// Whether a list has been read since the last undecided candidate.
+    has_read: bool,
+    new_bytes: usize,
 }
 
 impl Postings {
-    pub(super) fn new(root: Node, lists: Vec<PostingList>) -> Self {
-        Self { root, lists, target: Vec::new(), turn: 0 }
+    pub(super) fn new(table: SpaceId, root: Node, lists: Vec<PostingList>) -> Self {
+        Self { table, root, lists, target: Vec::new(), turn: 0, has_read: false, new_bytes: 0 }
     }
 
-    /// Replaces `key` with the next primary key, or returns `false` at the end. After a [`Stop`], the next call
+    /// Returns the memory of the keys that it has collected since the last call.
+    pub(super) fn take_new_bytes(&mut self) -> usize {
+        std::mem::take(&mut self.new_bytes)
+    }
+
+    /// Replaces `key` with the next primary key, or returns `None` at the end. After a [`Stop`], the next call
     /// continues without losing or repeating a key. It calls `count_work` after each seek or skip.
-    pub(crate) fn advance(
+    pub(super) fn advance(
         &mut self,
         shard: &Shard,
         txn: &Txn,
         count_work: &mut dyn FnMut() -> Result<(), Stop>,
         key: &mut Vec<u8>,
-    ) -> Result<bool, Stop> {
+    ) -> Result<Option<Candidate>, Stop> {
         loop {
             key.clear();
             match self.root.verdict(&self.lists, &self.target) {
-                Verdict::End => return Ok(false),
+                Verdict::End => return Ok(None),
                 Verdict::Match => {
                     key.extend_from_slice(&self.target);
-                    // The smallest greater key.
-                    self.target.push(0);
-                    self.skip_lists();
-                    return Ok(true);
+                    self.pass(key);
+                    return Ok(Some(Candidate::Listed));
                 }
                 Verdict::SkipTo(next) => {
                     self.target.clear();
                     self.target.extend_from_slice(next);
                     self.skip_lists();
                     count_work()?;
+                }
+                Verdict::Unknown if self.has_read && self.awaits_only_large_regions() => {
+                    return self.next_row(shard, txn, key);
                 }
                 Verdict::Unknown => {
                     // A verdict visits all lists, so a large union reads several of them before the next one.
@@ -210,14 +277,37 @@ impl Postings {
 
     /// Returns up to `most` of the following keys, for prefetching their rows. It does a bounded amount of work and
     /// does not move the scan.
-    pub(crate) fn peek(&self, shard: &Shard, txn: &Txn, most: usize) -> Vec<Vec<u8>> {
+    pub(super) fn peek(&self, shard: &Shard, txn: &Txn, most: usize) -> Vec<Vec<u8>> {
         let (mut ahead, mut keys, mut key) = (self.clone(), Vec::new(), Vec::new());
         let mut steps = 0..2 * most;
         let count_work = &mut || steps.next().map(drop).ok_or(Stop::Pause);
-        while keys.len() < most && matches!(ahead.advance(shard, txn, count_work, &mut key), Ok(true)) {
+        while keys.len() < most && matches!(ahead.advance(shard, txn, count_work, &mut key), Ok(Some(_))) {
             keys.push(key.clone());
         }
         keys
+    }
+
+    fn awaits_only_large_regions(&self) -> bool {
+        self.lists.iter().all(|list| !list.needs_read() || list.is_collecting_large_region())
+    }
+
+    /// Puts the key of the table's first row from the target on into the empty buffer `key`.
+    fn next_row(&mut self, shard: &Shard, txn: &Txn, key: &mut Vec<u8>) -> Result<Option<Candidate>, Stop> {
+        read_token((shard, txn), (self.table, &[]), &self.target, 1, &mut |row: &[u8]| key.extend_from_slice(row))?;
+        if key.is_empty() {
+            return Ok(None);
+        }
+        self.has_read = false;
+        self.pass(key);
+        Ok(Some(Candidate::Undecided))
+    }
+
+    /// Moves the target to the smallest key above this one.
+    fn pass(&mut self, key: &[u8]) {
+        self.target.clear();
+        self.target.extend_from_slice(key);
+        self.target.push(0);
+        self.skip_lists();
     }
 
     fn skip_lists(&mut self) {
@@ -231,7 +321,8 @@ impl Postings {
         while !self.lists[self.turn].needs_read() {
             self.turn = (self.turn + 1) % self.lists.len();
         }
-        self.lists[self.turn].read(shard, txn, &self.target)?;
+        self.lists[self.turn].read(shard, txn, &self.target, &mut self.new_bytes)?;
+        self.has_read = true;
         self.turn = (self.turn + 1) % self.lists.len();
         Ok(())
     }

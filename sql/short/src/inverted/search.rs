@@ -3,25 +3,38 @@
 
 use std::sync::Arc;
 
-use cairn_sql_binder::implies;
+use cairn_base::SpaceId;
 use cairn_sql_binder::tree::{Expr, RelId};
+use cairn_sql_catalog::index_keys::KeyClass;
 use cairn_sql_catalog::schema::Index;
-use cairn_sql_types::inverted::{Class, Strategy, Token, TokenTree};
 use cairn_sql_types::kernel::{EvalContext, Function};
 use cairn_sql_types::{Datum, SqlError, TypeId};
 
-use super::entries::prefix;
+use super::keys::{Key, KeyFinder};
+use super::nearest::Nearest;
+use super::operators::{Operator, Requirement};
+use super::ordered::span;
 use super::postings::{Node, PostingList, Postings};
+use super::region::{Region, RegionScan};
 use crate::shape::TableShape;
 
+/// Returns the entries per row that an index has between two prefixes, inclusive.
+type Share<'s> = dyn Fn(SpaceId, &[u8], &[u8]) -> f64 + 's;
+
 /// A planned search of a table's inverted indexes.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Search {
-    condition: Condition,
+    /// The conditions, all of which a row must satisfy.
+    conditions: Vec<Condition>,
     /// The searched indexes, at least one.
     indexes: Vec<Arc<Index>>,
-    /// The positions of the conjuncts that the search uses.
+    /// The positions of the conjuncts that the search uses, and of those that its scan enforces.
     conjuncts: Vec<usize>,
+    enforced: Vec<usize>,
+    /// The tests by which the scan enforces them if the index does not prove them.
+    pub(crate) recheck: Vec<Expr>,
+    /// The order of a search by distance, which has no conditions.
+    pub(crate) nearest: Option<Arc<Nearest>>,
 }
 
 #[derive(Debug)]
@@ -34,11 +47,8 @@ enum Condition {
 /// An operator applied to an index column.
 #[derive(Debug)]
 struct Test {
-    index: Arc<Index>,
-    /// The position of the column in the index.
-    position: usize,
-    class: Class,
-    strategy: Strategy,
+    key: Arc<Key>,
+    operator: Operator,
     /// The position of the operand among the search's operands.
     operand: usize,
     /// Whether the operand is the array of `operator ANY (array)`.
@@ -48,27 +58,69 @@ struct Test {
 /// Plans a search for the conjuncts that inverted indexes of the table support. `is_known` returns whether an operand
 /// is fixed during one scan.
 ///
-/// Returns the search and its operands, which the caller evaluates for [`Search::start`]. The caller must recheck all
-/// conjuncts on each row.
+/// Returns the search and its operands, which its scan evaluates. The caller must test all conjuncts on each row,
+/// except for the [enforced](Search::enforced) ones.
 pub(crate) fn find_search(
     shape: &TableShape,
     rel: RelId,
     conjuncts: &[&Expr],
     is_known: &dyn Fn(&Expr) -> bool,
 ) -> Option<(Search, Vec<Expr>)> {
-    let keys = usable_keys(shape, rel, conjuncts);
+    let mut operands = Vec::new();
+    let keys = KeyFinder { shape, rel, conjuncts, is_known }.keys(&mut operands);
     if keys.is_empty() {
         return None;
     }
-    let mut matcher = Matcher { keys: &keys, is_known, operands: Vec::new() };
-    let matched = conjuncts.iter().enumerate().filter_map(|(at, expr)| Some((at, matcher.condition(expr)?)));
-    let (conjuncts, conditions): (Vec<usize>, Vec<Condition>) = matched.unzip();
-    let mut search = Search { condition: Condition::And(conditions), indexes: Vec::new(), conjuncts };
-    search.condition.collect_indexes(&mut search.indexes);
-    (!search.indexes.is_empty()).then_some((search, matcher.operands))
+    let (mut matcher, mut search) = (Matcher { keys: &keys, is_known, operands }, Search::default());
+    for (at, conjunct) in conjuncts.iter().enumerate() {
+        let Some(condition) = matcher.condition(conjunct) else { continue };
+        if let Some(test) = condition.provable() {
+            // The predicate may protect the indexed expression from the other rows.
+            search.recheck.extend(test.key.predicate.iter().chain([*conjunct]).cloned());
+            search.enforced.push(at);
+        }
+        search.conjuncts.push(at);
+        search.add(condition);
+    }
+    if search.conditions.is_empty() {
+        search.add(keys.iter().find_map(|key| whole_group(shape, key))?);
+    }
+    Some((search, matcher.operands))
+}
+
+/// Returns a search for the fixed columns of an exclusion constraint alone, unless a B-tree index serves the first.
+fn whole_group(shape: &TableShape, key: &Arc<Key>) -> Option<Condition> {
+    let first = key.fixed.first()?;
+    let mut leading = shape.all_indexes().filter(|own| shape.is_total(*own)).filter_map(|own| shape.parts(own).first());
+    let test = Test { key: key.clone(), operator: Operator::Any, operand: first.operand, any: false };
+    leading.all(|part| part.column != first.column).then_some(Condition::Test(test))
 }
 
 impl Search {
+    /// Creates a search by distance. `filter` consists of all conjuncts, or is empty.
+    pub(super) fn by_distance(nearest: Nearest, filter: Vec<Expr>) -> Self {
+        let (indexes, enforced) = (vec![nearest.key.index.clone()], (0..filter.len()).collect());
+        Self { indexes, enforced, recheck: filter, nearest: Some(Arc::new(nearest)), ..Self::default() }
+    }
+
+    fn add(&mut self, condition: Condition) {
+        self.add_keys(&condition);
+        self.conjuncts.sort_unstable();
+        self.conjuncts.dedup();
+        self.conditions.push(condition);
+    }
+
+    fn add_keys(&mut self, condition: &Condition) {
+        match condition {
+            Condition::Test(test) if self.indexes.iter().any(|known| known.oid == test.key.index.oid) => {}
+            Condition::Test(Test { key, .. }) => {
+                self.indexes.push(key.index.clone());
+                self.conjuncts.extend(key.fixed.iter().map(|fixed| fixed.conjunct));
+            }
+            Condition::And(parts) | Condition::Or(parts) => parts.iter().for_each(|part| self.add_keys(part)),
+        }
+    }
+
     /// Returns all searched indexes.
     pub(crate) fn indexes(&self) -> &[Arc<Index>] {
         &self.indexes
@@ -79,136 +131,168 @@ impl Search {
         &self.conjuncts
     }
 
-    /// Starts a scan with these operand values. Returns `None` if they exclude no row, as in `LIKE '%a%'`; the caller
-    /// then scans the table.
-    pub(crate) fn start(&self, operands: &[Datum], context: &EvalContext<'_>) -> Result<Option<Postings>, SqlError> {
+    /// Returns the positions of the conjuncts that all rows of its scan satisfy.
+    pub(crate) fn enforced(&self) -> &[usize] {
+        &self.enforced
+    }
+
+    /// Returns the name of its scan in EXPLAIN.
+    pub(crate) fn label(&self) -> &'static str {
+        if self.nearest.is_some() { "Nearest Index Scan" } else { "Inverted Index Scan" }
+    }
+
+    /// Estimates the entries that a search by distance reads before its first row.
+    pub(crate) fn startup_entries(&self) -> f64 {
+        self.nearest.as_ref().map_or(0.0, |nearest| nearest.startup_entries())
+    }
+
+    /// Estimates the fraction of the rows that the search returns for these operand values.
+    pub(crate) fn fraction(&self, operands: &[Datum], context: &EvalContext<'_>, share: &Share<'_>) -> Option<f64> {
+        conjunction(&self.conditions, operands, context).ok()?.map_or(Some(1.0), |lookup| lookup.fraction(share))
+    }
+
+    /// Returns whether the entries prove the enforced conjuncts for these operand values.
+    pub(super) fn is_exact(&self, operands: &[Datum]) -> bool {
+        let mut tests = self.conditions.iter().filter_map(Condition::provable);
+        tests.all(|test| test.operator.is_exact(&operands[test.operand]))
+    }
+
+    /// Starts a scan of the table in this space. Returns `None` if the operands exclude no row, as in `LIKE '%a%'`.
+    pub(super) fn start(
+        &self,
+        table: SpaceId,
+        operands: &[Datum],
+        context: &EvalContext<'_>,
+    ) -> Result<Option<Postings>, SqlError> {
+        let Some(lookup) = conjunction(&self.conditions, operands, context)? else { return Ok(None) };
         let mut lists = Vec::new();
-        let root = self.condition.node(operands, context, &mut lists)?;
-        Ok(root.map(|root| Postings::new(root, lists)))
+        let root = lookup.node(operands, &mut lists)?;
+        Ok(Some(Postings::new(table, root, lists)))
     }
 }
 
 impl Condition {
-    fn collect_indexes(&self, indexes: &mut Vec<Arc<Index>>) {
-        match self {
-            Condition::Test(test) if indexes.iter().any(|known| known.oid == test.index.oid) => {}
-            Condition::Test(test) => indexes.push(test.index.clone()),
-            Condition::And(parts) | Condition::Or(parts) => parts.iter().for_each(|part| part.collect_indexes(indexes)),
-        }
+    /// Returns the test, if the condition is one that entries can prove.
+    fn provable(&self) -> Option<&Test> {
+        let Condition::Test(test) = self else { return None };
+        (matches!(test.operator, Operator::TextSearch) && !test.any && !test.key.may_drift).then_some(test)
     }
 
-    /// Adds the condition's posting lists and returns their combination, or `None` if every row is a candidate.
-    fn node(
-        &self,
-        operands: &[Datum],
-        context: &EvalContext<'_>,
-        lists: &mut Vec<PostingList>,
-    ) -> Result<Option<Node>, SqlError> {
-        match self {
+    /// Returns the entries that the condition requires, or `None` if every row is a candidate.
+    fn lookup(&self, operands: &[Datum], context: &EvalContext<'_>) -> Result<Option<Lookup<'_>>, SqlError> {
+        let alternatives: Option<Vec<Lookup<'_>>> = match self {
             Condition::Test(test) => match &operands[test.operand] {
                 Datum::Array(array) if test.any => {
-                    union(&array.elements, lists, |operand, lists| test.node(operand, context, lists))
+                    array.elements.iter().map(|operand| test.lookup(operand, context)).collect::<Result<_, _>>()?
                 }
-                operand => test.node(operand, context, lists),
+                operand => return test.lookup(operand, context),
             },
-            Condition::Or(parts) => union(parts, lists, |part, lists| part.node(operands, context, lists)),
-            Condition::And(parts) => {
-                let nodes = parts.iter().filter_map(|part| part.node(operands, context, lists).transpose());
-                let nodes = nodes.collect::<Result<Vec<_>, _>>()?;
-                Ok((!nodes.is_empty()).then(|| Node::at_least(nodes.len(), nodes)))
+            Condition::Or(parts) => {
+                parts.iter().map(|part| part.lookup(operands, context)).collect::<Result<_, _>>()?
             }
-        }
+            Condition::And(parts) => return conjunction(parts, operands, context),
+        };
+        Ok(alternatives.map(|alternatives| Lookup::AtLeast(1, alternatives)))
     }
-}
-
-/// Returns the union of the alternatives' nodes, or `None` if one of them admits every row.
-fn union<T>(
-    alternatives: &[T],
-    lists: &mut Vec<PostingList>,
-    node: impl Fn(&T, &mut Vec<PostingList>) -> Result<Option<Node>, SqlError>,
-) -> Result<Option<Node>, SqlError> {
-    let before = lists.len();
-    let nodes = alternatives.iter().map(|one| node(one, lists)).collect::<Result<Option<Vec<_>>, _>>()?;
-    if nodes.is_none() {
-        lists.truncate(before);
-    }
-    Ok(nodes.map(|nodes| Node::at_least(1, nodes)))
 }
 
 impl Test {
-    fn node(
-        &self,
-        operand: &Datum,
-        context: &EvalContext<'_>,
-        lists: &mut Vec<PostingList>,
-    ) -> Result<Option<Node>, SqlError> {
-        Ok(self.class.search(self.strategy, operand, context)?.map(|tree| self.add_lists(&tree, lists)))
+    fn lookup(&self, operand: &Datum, context: &EvalContext<'_>) -> Result<Option<Lookup<'_>>, SqlError> {
+        Ok(self.operator.requirement(operand, context)?.map(|required| Lookup::new(&self.key, required)))
+    }
+}
+
+fn conjunction<'s>(
+    parts: &'s [Condition],
+    operands: &[Datum],
+    context: &EvalContext<'_>,
+) -> Result<Option<Lookup<'s>>, SqlError> {
+    let mut all: Vec<Lookup<'s>> = Vec::new();
+    for part in parts {
+        if let Some(lookup) = part.lookup(operands, context)?
+            && !all.iter_mut().any(|known| known.narrow(&lookup))
+        {
+            all.push(lookup);
+        }
+    }
+    Ok((!all.is_empty()).then_some(Lookup::AtLeast(all.len(), all)))
+}
+
+/// The entries that a condition requires for given operand values.
+enum Lookup<'s> {
+    Token(&'s Key, Vec<u8>),
+    Region(&'s Key, Region),
+    AtLeast(usize, Vec<Lookup<'s>>),
+}
+
+impl<'s> Lookup<'s> {
+    fn new(key: &'s Key, required: Requirement) -> Self {
+        match required {
+            Requirement::Token(token) if key.skipped.is_empty() => Self::Token(key, token),
+            Requirement::Token(token) => Self::Region(key, Region::of_spans([span(token.clone(), &token)])),
+            Requirement::Region(region) => Self::Region(key, region),
+            Requirement::AtLeast(count, parts) => {
+                Self::AtLeast(count, parts.into_iter().map(|part| Self::new(key, part)).collect())
+            }
+        }
     }
 
-    fn add_lists(&self, tree: &TokenTree, lists: &mut Vec<PostingList>) -> Node {
-        let (space, prefix) = (self.index.space, |token: &Token| prefix(self.position, *token));
-        let list = match tree {
-            TokenTree::Token(token) => PostingList::new(space, prefix(token)),
-            TokenTree::Range(first, last) => PostingList::of_range(space, prefix(first), prefix(last)),
-            TokenTree::AtLeast(count, parts) => {
-                return Node::at_least(*count, parts.iter().map(|part| self.add_lists(part, lists)).collect());
+    /// Intersects two regions that the only token of a value must be in, as for BETWEEN. Returns whether it has.
+    fn narrow(&mut self, other: &Self) -> bool {
+        if let (Self::Region(key, region), Self::Region(other_key, other)) = (self, other)
+            && std::ptr::eq(*key, *other_key)
+            && matches!(key.class, KeyClass::Ordered(_) | KeyClass::Range)
+            && let Some(common) = region.intersection(other)
+        {
+            *region = common;
+            return true;
+        }
+        false
+    }
+
+    /// Adds its posting lists and returns their combination.
+    fn node(self, operands: &[Datum], lists: &mut Vec<PostingList>) -> Result<Node, SqlError> {
+        let list = match self {
+            Self::Token(key, token) => {
+                key.prefix(operands)?.map(|prefix| PostingList::of_token(key.index.space, [prefix, token].concat()))
+            }
+            Self::Region(key, region) => key.prefix(operands)?.map(|prefix| {
+                PostingList::of_region(RegionScan::new(key.index.space, &prefix, &key.skipped, key.class, region))
+            }),
+            Self::AtLeast(count, parts) => {
+                let nodes = parts.into_iter().map(|part| part.node(operands, lists));
+                return Ok(Node::at_least(count, nodes.collect::<Result<_, _>>()?));
             }
         };
+        let Some(list) = list else { return Ok(Node::at_least(1, Vec::new())) };
         lists.push(list);
-        Node::List(lists.len() - 1)
-    }
-}
-
-/// A column of an inverted index.
-struct Key<'a> {
-    index: &'a Arc<Index>,
-    position: usize,
-    class: Class,
-    /// The indexed column or expression.
-    expr: Expr,
-}
-
-/// Returns the keys of the indexes that cover all rows satisfying the conjuncts. Partial indexes come first, because
-/// they are smaller.
-fn usable_keys<'a>(shape: &'a TableShape, rel: RelId, conjuncts: &[&Expr]) -> Vec<Key<'a>> {
-    let mut keys = Vec::new();
-    for inverted in &shape.inverted {
-        let own = &inverted.shape;
-        if own.predicate().is_some_and(|predicate| !implies(conjuncts, &predicate.over(rel))) {
-            continue;
-        }
-        for (position, (part, class)) in own.parts.iter().zip(&inverted.classes).enumerate() {
-            let Some(class) = *class else { continue };
-            let mut expressions = own.computed.iter().flat_map(|computed| &computed.expressions);
-            let expr = match expressions.find(|(column, _)| *column == part.column) {
-                Some((_, expression)) => expression.over(rel),
-                None => Expr::Column(rel, part.column, shape.table.columns[part.column].ty),
-            };
-            keys.push(Key { index: &own.index, position, class, expr });
-        }
-    }
-    keys.sort_by_key(|key| key.index.predicate.is_none());
-    keys
-}
-
-impl Key<'_> {
-    fn is(&self, expr: &Expr) -> bool {
-        match (self.without_casts(&self.expr), self.without_casts(expr)) {
-            (Expr::Column(rel, column, _), Expr::Column(other_rel, other, _)) => (rel, column) == (other_rel, other),
-            (indexed, expr) => indexed.is_same(expr),
-        }
+        Ok(Node::List(lists.len() - 1))
     }
 
-    fn without_casts<'e>(&self, expr: &'e Expr) -> &'e Expr {
-        match expr {
-            Expr::Relabel(arg, ty) if self.class.ignores_cast(arg.ty().id, ty.id) => self.without_casts(arg),
-            expr => expr,
-        }
+    /// Returns `None` for an exclusion constraint, whose entries have no statistics.
+    fn fraction(&self, share: &Share<'_>) -> Option<f64> {
+        let between = |key: &Key, first: &[u8], last: &[u8]| {
+            let position = key.position.as_slice();
+            share(key.index.space, &[position, first].concat(), &[position, last].concat())
+        };
+        let fraction = match self {
+            Self::Token(key, _) | Self::Region(key, _) if key.position.is_none() => return None,
+            Self::Token(key, token) => between(key, token, token),
+            Self::Region(key, region) => region.fraction(&|first, last| between(key, first, last)),
+            Self::AtLeast(count, parts) => {
+                let mut parts: Vec<f64> = parts.iter().map(|part| part.fraction(share)).collect::<Option<_>>()?;
+                parts.sort_by(f64::total_cmp);
+                // A match is in one of the rarest lists. Tokens are correlated, so each further one counts less.
+                let (rarest, others) = parts.split_at((parts.len() + 1).saturating_sub(*count));
+                rarest.iter().sum::<f64>() * others.iter().rev().fold(1.0, |rest: f64, own| (own * rest).sqrt())
+            }
+        };
+        Some(fraction.min(1.0))
     }
 }
 
 struct Matcher<'a> {
-    keys: &'a [Key<'a>],
+    keys: &'a [Arc<Key>],
     is_known: &'a dyn Fn(&Expr) -> bool,
     operands: Vec<Expr>,
 }
@@ -253,7 +337,7 @@ impl Matcher<'_> {
         parts.map(Condition::Or)
     }
 
-    /// Matches a call of `function` on an indexed value and an operand. See [`Class::strategy`] and [`Test::any`].
+    /// Matches a call of `function` on an indexed value and an operand. See [`Operator::of`] and [`Test::any`].
     fn test(
         &mut self,
         function: &'static Function,
@@ -262,12 +346,11 @@ impl Matcher<'_> {
         any: bool,
     ) -> Option<Condition> {
         let mut keys = self.keys.iter().filter(|key| key.is(indexed));
-        let (key, strategy) = keys.find_map(|key| Some((key, key.class.strategy(function, commuted, ty)?)))?;
+        let (key, operator) = keys.find_map(|key| Some((key, Operator::of(key.class, function, commuted, ty)?)))?;
         if !(self.is_known)(operand) {
             return None;
         }
         self.operands.push(operand.clone());
-        let (index, operand) = (key.index.clone(), self.operands.len() - 1);
-        Some(Condition::Test(Test { index, position: key.position, class: key.class, strategy, operand, any }))
+        Some(Condition::Test(Test { key: key.clone(), operator, operand: self.operands.len() - 1, any }))
     }
 }

@@ -45,7 +45,8 @@ impl Writer<'_> {
                 return Ok(Entry::None);
             }
             // The predicate may protect the expressions from this row.
-            if let Err(error) = computed.encode_values(&index.parts, row, self.context, out) {
+            let encoded = computed.encode_values(&index.parts, row, self.context, out);
+            if let Err(error) = encoded.and_then(|_| index.append_exclusion_token(row, self.context, out)) {
                 return if is_offloaded(&error) { Err(error.into()) } else { Ok(Entry::None) };
             }
         }

@@ -14,6 +14,21 @@ const NUMBER: u8 = 3;
 const BOOLEAN: u8 = 4;
 pub(super) const KEY: u8 = 6;
 
+/// The hash of the path of a value outside any object.
+pub(crate) const ROOT_PATH: Token = Token::EMPTY;
+
+/// Extends the hash of a path by an object key.
+pub(crate) fn member_path(path: Token, key: &str) -> Token {
+    path.with_text(KEY, key)
+}
+
+/// Returns the token of a scalar at a path.
+pub(crate) fn scalar_token(path: Token, scalar: &Value<'_>) -> Option<Token> {
+    let mut scalars = Scalars::default();
+    scalars.add(scalar, path).ok()?;
+    scalars.tokens.pop()
+}
+
 /// Returns the token of a top-level key. It equals that of a string outside any object, which `?` also matches.
 pub(super) fn key_token(key: &str) -> Token {
     Token::EMPTY.with_text(STRING, key)
@@ -22,7 +37,7 @@ pub(super) fn key_token(key: &str) -> Token {
 /// Returns the tokens of all scalars and, if `with_keys` is set, of the top-level keys.
 pub(super) fn tokens(text: &str, with_keys: bool) -> Result<Vec<Token>, SqlError> {
     let (value, mut scalars) = (Reader::new(text).value(0)?, Scalars::default());
-    scalars.add(&value, Token::EMPTY)?;
+    scalars.add(&value, ROOT_PATH)?;
     if with_keys && let Value::Object(members) = &value {
         scalars.tokens.extend(members.iter().map(|(key, _)| key_token(key)));
     }
@@ -49,7 +64,7 @@ impl Scalars {
         let token = match value {
             Value::Array(elements) => return elements.iter().try_for_each(|element| self.add(element, path)),
             Value::Object(members) => {
-                return members.iter().try_for_each(|(key, member)| self.add(member, path.with_text(KEY, key)));
+                return members.iter().try_for_each(|(key, member)| self.add(member, member_path(path, key)));
             }
             Value::Null => path.with(&[NULL]),
             Value::Bool(value) => path.with(&[BOOLEAN, u8::from(*value)]),

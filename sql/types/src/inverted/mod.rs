@@ -5,8 +5,9 @@
 //! executor rechecks the condition on every row. Tokens are stored: `docs/formats/key.md` specifies them, and a change
 //! needs a new [`FORMAT`].
 
-mod json;
-mod text_search;
+pub(crate) mod json;
+#[doc(hidden)]
+pub mod text_search;
 mod trigram;
 
 use cairn_base::key::{KeyOrder, KeyWriter};
@@ -86,6 +87,13 @@ pub enum TokenTree {
     Range(Token, Token),
     /// The row meets at least this many of the requirements. The number is positive.
     AtLeast(usize, Vec<TokenTree>),
+}
+
+/// Returns the tokens of `jsonb` that a `jsonpath` requires: for `@@` if `is_match` is set, and otherwise for `@?`.
+/// Returns `None` if every row is a candidate.
+#[doc(hidden)]
+pub fn jsonpath_search(path: &str, is_match: bool) -> Result<Option<TokenTree>, SqlError> {
+    crate::functions::json::path::tokens::required_tokens(path, is_match)
 }
 
 fn sort_distinct(tokens: &mut Vec<Token>) {

@@ -1,5 +1,5 @@
-//! Tokens of `tsvector`: one for each lexeme. A token starts with the first bytes of its lexeme, so the lexemes with a
-//! common prefix lie in a range of tokens.
+//! The lexemes that a `tsvector` has and that a `tsquery` requires. In format 1, the token of a lexeme starts with its
+//! first bytes, so the lexemes with a common prefix lie in a range of tokens.
 
 use super::{Token, TokenTree};
 use crate::error::SqlError;
@@ -24,27 +24,69 @@ fn invalid() -> SqlError {
     SqlError::internal("invalid text search value")
 }
 
-pub(super) fn tokens(vector: &[u8]) -> Result<Vec<Token>, SqlError> {
-    Ok(Vector::from_bytes(vector).ok_or_else(invalid)?.entries().map(|entry| token(entry.bytes)).collect())
+/// A nested requirement on the lexemes of a vector.
+#[derive(Debug)]
+pub enum LexemeTree {
+    /// The vector has this lexeme.
+    Lexeme(Vec<u8>),
+    /// The vector has a lexeme that starts with these bytes.
+    Prefix(Vec<u8>),
+    /// The vector meets at least this many of the requirements. The number is positive.
+    AtLeast(usize, Vec<LexemeTree>),
 }
 
-/// Returns the tokens that every match of a query has, or `None` if it can match a vector without any of its lexemes.
+/// Returns the lexemes of a stored vector.
+pub fn lexemes(vector: &[u8]) -> Result<Vec<&[u8]>, SqlError> {
+    Ok(Vector::from_bytes(vector).ok_or_else(invalid)?.entries().map(|entry| entry.bytes).collect())
+}
+
+/// Returns the lexemes that every match of a query has, and whether every vector with them matches. Returns `None` if
+/// the query can match a vector without any of its lexemes.
+pub fn required_lexemes(query: &[u8]) -> Result<Option<(LexemeTree, bool)>, SqlError> {
+    let Some(root) = Query::from_bytes(query).ok_or_else(invalid)?.0 else {
+        return Ok(Some((LexemeTree::AtLeast(1, Vec::new()), true)));
+    };
+    let is_exact = needs_only_lexemes(&root);
+    Ok(root.without_negations().map(|positive| (tree(&positive), is_exact)))
+}
+
+/// Returns whether a query has no negation, phrase or weight.
+fn needs_only_lexemes(node: &Node<'_>) -> bool {
+    match node {
+        Node::Operand(operand) => operand.weights == 0,
+        Node::Binary(Operator::And | Operator::Or, operands, _) => {
+            needs_only_lexemes(&operands[0]) && needs_only_lexemes(&operands[1])
+        }
+        Node::Binary(..) | Node::Not(..) => false,
+    }
+}
+
+pub(super) fn tokens(vector: &[u8]) -> Result<Vec<Token>, SqlError> {
+    Ok(lexemes(vector)?.into_iter().map(token).collect())
+}
+
+/// Returns the tokens of [`required_lexemes`].
 pub(super) fn search(query: &[u8]) -> Result<Option<TokenTree>, SqlError> {
-    Ok(match Query::from_bytes(query).ok_or_else(invalid)?.0 {
-        Some(root) => root.without_negations().as_ref().map(tree),
-        None => Some(TokenTree::AtLeast(1, Vec::new())),
-    })
+    Ok(required_lexemes(query)?.map(|(tree, _)| token_tree(&tree)))
+}
+
+fn token_tree(tree: &LexemeTree) -> TokenTree {
+    match tree {
+        LexemeTree::Lexeme(lexeme) => TokenTree::Token(token(lexeme)),
+        LexemeTree::Prefix(start) => TokenTree::Range(Token(padded(start, 0)), Token(padded(start, 0xff))),
+        LexemeTree::AtLeast(count, parts) => TokenTree::AtLeast(*count, parts.iter().map(token_tree).collect()),
+    }
 }
 
 /// Converts a query without negations. A phrase requires all its operands, and a chain becomes one level.
-fn tree(node: &Node<'_>) -> TokenTree {
+fn tree(node: &Node<'_>) -> LexemeTree {
     let is_union = matches!(node, Node::Binary(Operator::Or, ..));
     let (mut pending, mut parts) = (vec![node], Vec::new());
     while let Some(node) = pending.pop() {
         match node {
             Node::Operand(operand) => parts.push(match operand.text.as_bytes() {
-                start if operand.prefix => TokenTree::Range(Token(padded(start, 0)), Token(padded(start, 0xff))),
-                lexeme => TokenTree::Token(token(lexeme)),
+                start if operand.prefix => LexemeTree::Prefix(start.to_vec()),
+                lexeme => LexemeTree::Lexeme(lexeme.to_vec()),
             }),
             Node::Binary(operator, operands, _) if is_union == (*operator == Operator::Or) => {
                 pending.extend(operands.iter());
@@ -53,5 +95,5 @@ fn tree(node: &Node<'_>) -> TokenTree {
             Node::Not(..) => {}
         }
     }
-    TokenTree::AtLeast(if is_union { 1 } else { parts.len() }, parts)
+    LexemeTree::AtLeast(if is_union { 1 } else { parts.len() }, parts)
 }

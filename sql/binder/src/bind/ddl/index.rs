@@ -69,8 +69,11 @@ pub(super) fn create_index(binder: &mut Binder<'_>, syntax: &CreateIndexSyntax) 
     };
     if !exists && matches!(method, Method::Hnsw | Method::Ivfflat) {
         check_vector_index(&index, &table)?;
-        binder.notice(format!("index \"{name}\" is stored only as a definition: vector search is exact"));
-    } else if !exists && !method.has_entries() && !index.can_be_inverted(&table) {
+        if index.can_be_built(&table) {
+            binder.notice(format!("index \"{name}\" returns exact results unless cairn.approximate_search is on"));
+        }
+    }
+    if !exists && !index.can_be_built(&table) {
         binder.notice(format!(
             "index \"{name}\" is stored only as a definition: queries do not use access method \"{}\" for its keys",
             method.name()

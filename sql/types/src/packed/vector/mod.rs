@@ -60,6 +60,12 @@ impl Vector {
         vector
     }
 
+    /// Returns the elements of a stored `vector` or `halfvec`.
+    #[doc(hidden)]
+    pub fn elements(ty: TypeId, bytes: &[u8]) -> Vec<f32> {
+        Self::decoded(ty, bytes).values
+    }
+
     /// Replaces the contents by a stored value of the same type.
     pub fn read(&mut self, bytes: &[u8]) {
         self.values.clear();

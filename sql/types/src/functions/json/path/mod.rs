@@ -5,6 +5,7 @@
 pub(crate) mod datetime;
 mod parse;
 mod run;
+pub(crate) mod tokens;
 mod tree;
 
 use crate::datum::Datum;
