@@ -68,13 +68,19 @@ impl<'a> Merge<'a> {
     }
 
     pub(crate) fn next(&mut self) -> Result<Option<Entry<'_>>, EngineError> {
+        self.next_counting(&mut 0)
+    }
+
+    /// Also adds the number of deleted rows that it passes to `deleted`.
+    #[inline]
+    fn next_counting(&mut self, deleted: &mut usize) -> Result<Option<Entry<'_>>, EngineError> {
         if self.own_head.is_none() && self.overlay_head.is_none() && self.ahead.is_none() {
             return match &mut self.engine {
                 Some(engine) => engine.next(),
                 None => Ok(None),
             };
         }
-        match self.choose()? {
+        match self.choose(deleted)? {
             Source::Layer(key, value) => Ok(Some(Entry { key, value })),
             Source::Exhausted => Ok(None),
             Source::Engine => {
@@ -85,7 +91,7 @@ impl<'a> Merge<'a> {
     }
 
     /// Selects the layer with the next row, skipping deleted rows.
-    fn choose(&mut self) -> Result<Source<'a>, EngineError> {
+    fn choose(&mut self, deleted: &mut usize) -> Result<Source<'a>, EngineError> {
         loop {
             self.look_ahead()?;
             let own = self.own_head.map(|(key, _)| key);
@@ -111,6 +117,7 @@ impl<'a> Merge<'a> {
             if let Some(value) = self.take(key) {
                 return Ok(Source::Layer(key, value));
             }
+            *deleted += 1;
         }
     }
 
@@ -178,6 +185,8 @@ pub struct TxnCursor<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct Pulled {
     pub(crate) rows: usize,
+    /// The deleted rows that it has passed. The engine still has them, so a fetch must read beyond them.
+    deleted: usize,
     pub(crate) last: Vec<u8>,
     pub(crate) exhausted: bool,
 }
@@ -211,7 +220,7 @@ impl TxnCursor<'_> {
     /// [`TxnError::NotResident`] carries the task that loads the missing rows into memory.
     #[expect(clippy::should_implement_trait, reason = "a lending cursor is no Iterator")]
     pub fn next(&mut self) -> Result<Option<Entry<'_>>, TxnError> {
-        match self.merge.next() {
+        match self.merge.next_counting(&mut self.pulled.deleted) {
             Ok(entry) => {
                 self.pulled.note(entry.as_ref(), self.tracking);
                 Ok(entry)
@@ -220,7 +229,8 @@ impl TxnCursor<'_> {
                 let range = OwnedRange::copy(self.range);
                 let engine = std::sync::Arc::clone(&self.engine.engine);
                 let task = ReadTask::range(engine, self.space, range, self.direction, self.at);
-                Err(TxnError::NotResident(Box::new(task.with_rows_max(self.pulled.rows + ReadTask::ROWS_AHEAD))))
+                let rows_max = self.pulled.rows + self.pulled.deleted + ReadTask::ROWS_AHEAD;
+                Err(TxnError::NotResident(Box::new(task.with_rows_max(rows_max))))
             }
             Err(error) => Err(error.into()),
         }

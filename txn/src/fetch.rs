@@ -74,6 +74,15 @@ impl ReadTask {
         self
     }
 
+    /// Makes a cursor's task read this many rows beyond its position, instead of [`Self::ROWS_AHEAD`].
+    #[doc(hidden)]
+    pub fn with_rows_ahead(mut self, rows: usize) -> Self {
+        if let What::Range { rows_max, .. } = &mut self.what {
+            *rows_max = rows_max.saturating_sub(Self::ROWS_AHEAD) + rows;
+        }
+        self
+    }
+
     /// Returns the space that the task reads.
     pub fn space(&self) -> SpaceId {
         self.space

@@ -204,7 +204,7 @@ fn read_token(
             Ok(Some(entry)) => add(&entry.key[prefix.len()..]),
             Ok(None) => break,
             // A seek into the list of a frequent token needs only the entries at the target.
-            Err(Stop::Fetch(task)) => return Err(Stop::Fetch(Box::new(task.with_rows_max(FETCH_BATCHES * wanted)))),
+            Err(Stop::Fetch(task)) => return Err(Stop::Fetch(Box::new(task.with_rows_ahead(FETCH_BATCHES * wanted)))),
             Err(stop) => return Err(stop),
         }
     }
