@@ -301,7 +301,7 @@ impl Backend {
                 self.connection.unreported_settings.push(IS_SUPERUSER);
             }
         }
-        let clock = crate::transaction::timestamps::take_clock_report(self);
+        let clock = crate::transaction::timestamps::take_clock_report(&self.core, &mut self.connection);
         let mut changed: Vec<_> = self
             .connection
             .unreported_settings

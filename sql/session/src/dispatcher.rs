@@ -204,6 +204,6 @@ impl Dispatcher for SessionDispatcher {
     }
 
     fn close_transaction_portals(&self, backend: &mut Backend) {
-        protocol::close_transaction_portals(backend)
+        protocol::close_transaction_portals(backend.session_state.get_mut())
     }
 }

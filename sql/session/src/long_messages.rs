@@ -7,6 +7,7 @@ use std::sync::Arc;
 use cairn_sql_distributed::participant::setup;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Format, Formats};
+use cairn_sql_exec::core::Core;
 use cairn_sql_exec::execute::offload;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
@@ -42,7 +43,7 @@ pub(crate) async fn long_query(backend: &mut Backend, text: &str, client: &mut i
             Ok(prepared) => {
                 let done = protocol::run_simple(backend, statement.text(), prepared.clone(), &[], alone, client).await;
                 if long {
-                    drop_on_pool(backend, prepared);
+                    drop_on_pool(&backend.core, prepared);
                 }
                 done
             }
@@ -77,7 +78,7 @@ impl Session {
             let Some(text) = Box::pin(setup::interpret(backend, name, text)).await? else { return Ok(()) };
             return Box::pin(self.parse_long("", &text, types)).await;
         }
-        portal::check_new_statement(backend, name)?;
+        portal::check_new_statement(backend.session_state.get(), name)?;
         backend.record_statement_time();
         let text = &*prepare::normalize_escapes(backend, text)?;
         let mut statements = pool_bind::parse_on_pool(backend, text).await?;
@@ -127,8 +128,8 @@ impl Session {
 }
 
 /// Drops a long statement on the worker pool if this is the last reference, because that is slow too.
-fn drop_on_pool(backend: &Backend, prepared: Rc<Prepared>) {
+fn drop_on_pool(core: &Core, prepared: Rc<Prepared>) {
     if let Ok(prepared) = Rc::try_unwrap(prepared) {
-        backend.core.analytics.discard(prepared.into_large_parts());
+        core.analytics.discard(prepared.into_large_parts());
     }
 }

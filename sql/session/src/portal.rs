@@ -24,7 +24,7 @@ use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, io, large};
 use crate::local::objects::{self, StatementImage};
 use crate::local::{reader, statements};
 use crate::session::Session;
-use crate::state::SessionStateExt;
+use crate::state::{NamedObjects, SessionStateExt};
 use crate::{dispatch, replan};
 
 /// The estimated memory of a named statement, portal or cursor, apart from its text and values.
@@ -174,7 +174,7 @@ fn prepare_for_parse(
     types: &[TypeId],
 ) -> Result<Rc<Prepared>, SqlError> {
     backend.begin_message()?;
-    check_new_statement(backend, name)?;
+    check_new_statement(backend.session_state.get(), name)?;
     backend.record_statement_time();
     prepare::prepare_one(backend, &prepare::normalize_escapes(backend, text)?, types)
 }
@@ -185,8 +185,8 @@ pub(crate) fn store_statement(backend: &mut Backend, name: &str, prepared: Rc<Pr
     Ok(())
 }
 
-pub(crate) fn check_new_statement(backend: &Backend, name: &str) -> Result<(), SqlError> {
-    if !name.is_empty() && backend.session_state.get().statements.has(name) {
+pub(crate) fn check_new_statement(named: &NamedObjects, name: &str) -> Result<(), SqlError> {
+    if !name.is_empty() && named.statements.has(name) {
         let message = format!("prepared statement \"{name}\" already exists");
         return Err(SqlError::new(SqlState::DUPLICATE_PREPARED_STATEMENT, message));
     }
@@ -233,7 +233,7 @@ pub(crate) fn admit_bind(backend: &Backend, portal: &str, statement: &NamedState
 
 /// Returns whether a session's copy may create an object. The catalog shard enforces the limits.
 pub(crate) fn copy_may_store(backend: &Backend, name: &str) -> bool {
-    name.is_empty() || objects::has_room(backend) && !quota::has_memory_limit(backend)
+    name.is_empty() || objects::has_room(backend.session_state.get()) && !quota::has_memory_limit(backend)
 }
 
 /// Returns whether a session's copy may create a portal. The checks of a domain can call any function.
@@ -251,7 +251,7 @@ pub(crate) fn new_named_statement(
     prepared: Rc<Prepared>,
 ) -> Result<NamedStatement, SqlError> {
     dispatch::check_not_failed(backend, &prepared)?;
-    let columns = result_columns(backend, &prepared);
+    let columns = result_columns(backend.session_state.get(), &prepared);
     let prepared_at = backend.settings.decoded().eval.statement_start;
     Ok(NamedStatement {
         _memory: charge_statement(backend, name, &prepared)?,
@@ -267,15 +267,13 @@ pub(crate) fn new_named_statement(
 
 /// Returns a statement's result columns. For EXECUTE and FETCH, these are the columns of the prepared statement or
 /// cursor.
-fn result_columns(backend: &Backend, prepared: &Prepared) -> Columns {
+fn result_columns(named: &NamedObjects, prepared: &Prepared) -> Columns {
     let Some(BoundStatement::Utility(utility)) = prepared.statement() else {
         return prepared.columns().map(Arc::from);
     };
     match &**utility {
-        Utility::Execute { name, .. } => backend.session_state.get().statements.get(name)?.columns.clone(),
-        Utility::Fetch { name, is_move: false, .. } => {
-            Some(backend.session_state.get().cursors.get(name)?.columns.clone())
-        }
+        Utility::Execute { name, .. } => named.statements.get(name)?.columns.clone(),
+        Utility::Fetch { name, is_move: false, .. } => Some(named.cursors.get(name)?.columns.clone()),
         _ => prepared.columns().map(Arc::from),
     }
 }

@@ -27,7 +27,7 @@ use crate::local::{departure, reader, reader_policy, statements};
 use crate::long_messages::{self, LONG_BYTES};
 use crate::portal::{NamedStatement, Portal, PortalState, no_portal};
 use crate::session::Session;
-use crate::state::SessionStateExt;
+use crate::state::{NamedObjects, SessionStateExt};
 use crate::{audit, cumulative, dispatch, replan};
 
 impl Session {
@@ -302,7 +302,7 @@ pub(crate) fn try_point_read(
         return None;
     }
     let completed = point_read::run_point_read(backend, prepared, params, options, client)?;
-    close_transaction_portals(backend);
+    close_transaction_portals(backend.session_state.get_mut());
     Some(completed)
 }
 
@@ -369,8 +369,8 @@ async fn resume_portal(
 }
 
 /// Closes the portals that end with the transaction.
-pub(crate) fn close_transaction_portals(backend: &mut Backend) {
-    backend.session_state.get_mut().portals.retain(Portal::is_holdable);
+pub(crate) fn close_transaction_portals(named: &mut NamedObjects) {
+    named.portals.retain(Portal::is_holdable);
 }
 
 /// The tag of a portal that is executed again after its end.

@@ -111,7 +111,7 @@ impl RestrictedScope {
         for (name, _) in backend.settings.rollback_to(self.settings) {
             assign::defer_parameter_status(backend, name);
         }
-        assign::apply_lock_timeout(backend);
+        assign::apply_lock_timeout(&backend.settings, &mut backend.state);
     }
 }
 

@@ -9,7 +9,8 @@ use crate::auth::current_role::{find_role, is_bootstrap_superuser, role_switch_e
 use crate::auth::parameters::{check_parameter, denied};
 use crate::backend::Backend;
 use crate::client::{Client, NullClient, Severity};
-use crate::settings::{SettingsMark, definition};
+use crate::settings::{Settings, SettingsMark, definition};
+use crate::transaction::state::TransactionState;
 
 /// SET ROLE and SET SESSION AUTHORIZATION.
 pub fn set_role(
@@ -68,7 +69,7 @@ pub fn set_parameter(
     if let Some(notice) = backend.settings.no_effect_notice(name).filter(|_| !backend.activity.participant.get()) {
         client.notice(Severity::Notice, &notice);
     }
-    apply_lock_timeout(backend);
+    apply_lock_timeout(&backend.settings, &mut backend.state);
     if let Some((name, value)) = change {
         report_parameter(backend, name, &value, client);
     }
@@ -84,9 +85,9 @@ pub fn install_parameter(backend: &mut Backend, name: &str, value: Option<&str>)
 }
 
 /// Updates the running transaction's own copy of the lock timeout.
-pub(crate) fn apply_lock_timeout(backend: &mut Backend) {
-    let timeout = backend.settings.decoded().lock_timeout_ms;
-    if let Some(active) = backend.state.active() {
+pub(crate) fn apply_lock_timeout(settings: &Settings, transaction: &mut TransactionState) {
+    let timeout = settings.decoded().lock_timeout_ms;
+    if let Some(active) = transaction.active() {
         active.txn.set_lock_timeout((timeout > 0).then(|| Duration::from_millis(timeout)));
     }
 }
@@ -99,7 +100,7 @@ pub fn restore_routine_settings(backend: &mut Backend, mark: SettingsMark, confi
             defer_parameter_status(backend, definition.name);
         }
     }
-    apply_lock_timeout(backend);
+    apply_lock_timeout(&backend.settings, &mut backend.state);
 }
 
 /// Sends ParameterStatus, and updates `application_name` in the session's activity record.

@@ -133,7 +133,7 @@ impl Backend {
         for definition in changed.into_iter().filter(|definition| definition.reported) {
             defer_parameter_status(self, definition.name);
         }
-        apply_lock_timeout(self);
+        apply_lock_timeout(&self.settings, &mut self.state);
         Ok(())
     }
 }

@@ -66,8 +66,8 @@ impl Backend {
 }
 
 /// Refuses AND CHAIN in a past transaction, because the next one would silently read the present.
-pub(crate) fn check_chain(backend: &Backend, chain: bool) -> Result<(), SqlError> {
-    match &backend.state {
+pub(crate) fn check_chain(transaction: &TransactionState, chain: bool) -> Result<(), SqlError> {
+    match transaction {
         TransactionState::Block(active) | TransactionState::Failed(Some(active)) if chain && active.past.is_some() => {
             Err(SqlError::unsupported("AND CHAIN in a transaction in the past"))
         }

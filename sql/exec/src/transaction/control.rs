@@ -15,6 +15,7 @@ use crate::backend::{Backend, LeadershipProof};
 use crate::client::{Client, Severity};
 use crate::client_ref::ClientRef;
 use crate::core::Core;
+use crate::core::database::Database;
 use crate::execute::statements::ResultOptions;
 use crate::failure::{Failure, catalog_error, serialization_failure, txn_error};
 use crate::functions::side_effects;
@@ -194,7 +195,7 @@ pub async fn commit_block(
     chain: bool,
     client: &mut impl Client,
 ) -> Result<&'static str, SqlError> {
-    time_travel::check_chain(backend, chain)?;
+    time_travel::check_chain(&backend.state, chain)?;
     match &backend.state {
         TransactionState::Block(active) => {
             let next = chain.then(|| active.characteristics());
@@ -216,7 +217,7 @@ pub async fn commit_block(
 
 /// Executes ROLLBACK and returns the command tag.
 pub fn rollback_block(backend: &mut Backend, chain: bool, client: &mut impl Client) -> Result<&'static str, SqlError> {
-    time_travel::check_chain(backend, chain)?;
+    time_travel::check_chain(&backend.state, chain)?;
     let next = match &backend.state {
         TransactionState::Block(active) | TransactionState::Failed(Some(active)) => Some(active.characteristics()),
         TransactionState::Failed(None) => {
@@ -334,7 +335,7 @@ pub async fn commit_local(backend: &mut Backend, client: &mut impl Client) -> Re
             backend.core.publish_shared(shared);
         }
         if let Some(catalog) = catalog {
-            publish_catalog(backend, catalog, commit);
+            publish_catalog(&backend.core, &backend.database, catalog, commit);
         }
         if let Some(objects) = temporary {
             backend.connection.temporary.committed = objects;
@@ -428,14 +429,19 @@ fn release_transaction_resources(backend: &mut Backend) {
 }
 
 /// Publishes the catalog of a committed transaction to all sessions.
-fn publish_catalog(backend: &mut Backend, catalog: std::sync::Arc<cairn_sql_catalog::Catalog>, commit: &Commit) {
+fn publish_catalog(
+    core: &Core,
+    database: &Database,
+    catalog: std::sync::Arc<cairn_sql_catalog::Catalog>,
+    commit: &Commit,
+) {
     let mut catalog = std::sync::Arc::unwrap_or_clone(catalog);
     catalog.stamp_rewrites(commit.at);
     catalog.commit_labels();
-    backend.core.cumulative.instance().remove_dropped_relations(&catalog);
-    backend.database.retain_catalog(&backend.core, commit.at);
-    backend.database.publish(catalog);
-    backend.core.record_catalog_commit(commit);
+    core.cumulative.instance().remove_dropped_relations(&catalog);
+    database.retain_catalog(core, commit.at);
+    database.publish(catalog);
+    core.record_catalog_commit(commit);
 }
 
 /// Waits until `index` is durable, after which the commit can be acknowledged.

@@ -53,7 +53,7 @@ impl ReaderVisit {
         let Some(active) = backend.state.active() else { return };
         self.core.with_shard(|shard| Readers::adopt(shard, self.process, &mut active.txn));
         backend.activity.txn.set(active.txn.id());
-        assign::apply_lock_timeout(backend);
+        assign::apply_lock_timeout(&backend.settings, &mut backend.state);
     }
 }
 

@@ -224,7 +224,7 @@ impl LockList {
             is_held = self.tables.iter().all(|it| core.grantor.has_honoured((self.database, it.oid), it.version))
                 && self.acquire(&core, &mut active.txn);
             self.show_in(&backend.activity, active.txn.id());
-            assign::apply_lock_timeout(backend);
+            assign::apply_lock_timeout(&backend.settings, &mut backend.state);
         }
         if let Some(txn) = spare {
             core.with_shard(|shard| shard.abort(txn));

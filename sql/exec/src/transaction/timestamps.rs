@@ -18,6 +18,7 @@ use crate::backend::Backend;
 use crate::core::{Core, Runtime};
 use crate::failure::{serialization_failure, txn_error};
 use crate::plan::prepared::Prepared;
+use crate::scopes::ConnectionScope;
 
 /// The ParameterStatus in which a participant reports its clock, followed by a space and any answer.
 pub const CLOCK_PARAMETER: &str = "cairn.clock";
@@ -178,13 +179,10 @@ pub fn report_clock(backend: &mut Backend, answer: &str) {
 }
 
 /// Returns the ParameterStatus that [`report_clock`] has asked for.
-pub(crate) fn take_clock_report(backend: &mut Backend) -> Option<(&'static str, String)> {
-    let at = backend.connection.unreported_settings.iter().position(|name| *name == CLOCK_PARAMETER)?;
-    let answer = std::mem::take(&mut backend.connection.clock_answer);
-    Some((
-        backend.connection.unreported_settings.remove(at),
-        format!("{} {answer}", backend.core.shared_clock().now().0),
-    ))
+pub(crate) fn take_clock_report(core: &Core, connection: &mut ConnectionScope) -> Option<(&'static str, String)> {
+    let at = connection.unreported_settings.iter().position(|name| *name == CLOCK_PARAMETER)?;
+    let answer = std::mem::take(&mut connection.clock_answer);
+    Some((connection.unreported_settings.remove(at), format!("{} {answer}", core.shared_clock().now().0)))
 }
 
 /// Waits briefly for the decisions of the parts that are prepared now, so that the clock passes their commits. Returns

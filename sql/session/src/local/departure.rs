@@ -59,7 +59,7 @@ pub(crate) fn should_leave(
     params: &[Datum],
     options: ResultOptions<'_>,
 ) -> bool {
-    let (is_first, is_autocommit) = (record_statement(backend, prepared), is_autocommit(backend, options));
+    let (is_first, is_autocommit) = (record_statement(backend, prepared), is_autocommit(&backend.state, options));
     let is_delegate = backend.session_state.get().movement.is_delegate;
     let is_control = matches!(
         utility_of(prepared),
@@ -83,8 +83,9 @@ pub(crate) fn should_leave(
         }
     }
     let destination = policy.last_shard.clone();
-    let leaves =
-        can_leave_catalog_shard(backend) && objects::can_move(backend) && table_locks::are_open(backend, prepared);
+    let leaves = can_leave_catalog_shard(backend)
+        && objects::can_move(backend.session_state.get())
+        && table_locks::are_open(backend, prepared);
     backend.session_state.get_mut().movement.destination = destination;
     leaves
 }
@@ -97,7 +98,7 @@ pub(super) fn should_return(backend: &Backend) -> bool {
         && policy.skips == 0
         && !policy.is_handed_over
         && can_leave_catalog_shard(backend)
-        && objects::can_move(backend)
+        && objects::can_move(backend.session_state.get())
 }
 
 /// Returns whether the statement is the first that does any work in its transaction.

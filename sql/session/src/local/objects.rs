@@ -63,18 +63,17 @@ pub(crate) struct ObjectImages {
 }
 
 /// Returns whether the session's objects can leave the catalog shard.
-pub(crate) fn can_move(backend: &Backend) -> bool {
-    let NamedObjects { statements, portals, cursors, movement: _ } = backend.session_state.get();
+pub(crate) fn can_move(named: &NamedObjects) -> bool {
+    let NamedObjects { statements, portals, cursors, movement: _ } = named;
     cursors.is_empty()
-        && has_room(backend)
+        && has_room(named)
         && statements.values().all(|statement| statement.prepared.borrow().text.len() <= LONG_BYTES)
         && portals.values().all(|portal| !portal.hold && !matches!(portal.progress, PortalState::Rows(_)))
 }
 
 /// Returns whether a session that moves may have one more named object.
-pub(crate) fn has_room(backend: &Backend) -> bool {
-    let objects = backend.session_state.get();
-    objects.statements.count_named() + objects.portals.count_named() < OBJECTS_MAX
+pub(crate) fn has_room(named: &NamedObjects) -> bool {
+    named.statements.count_named() + named.portals.count_named() < OBJECTS_MAX
 }
 
 /// Computes the remaining rows of suspended portals, because a running query cannot move. A portal whose query cannot

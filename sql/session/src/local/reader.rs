@@ -139,7 +139,11 @@ pub(crate) enum Admission {
 pub(crate) fn classify(backend: &Backend, prepared: &Prepared, options: ResultOptions<'_>) -> Admission {
     let may_continue = || !backend.is_failed() && on_reader::allows_blocks(backend);
     if is_for_readers(backend, prepared) {
-        return if is_autocommit(backend, options) || may_continue() { Admission::Read } else { Admission::Refused };
+        return if is_autocommit(&backend.state, options) || may_continue() {
+            Admission::Read
+        } else {
+            Admission::Refused
+        };
     }
     if is_control(backend, prepared) && may_continue() { Admission::Control } else { Admission::Refused }
 }
@@ -176,14 +180,14 @@ pub(super) fn run(
         return Err(Failure::Move);
     }
     let (mark, was_idle) = (client.mark(), matches!(backend.state, TransactionState::Idle));
-    let may_be_point_read = is_autocommit(backend, options) && options.rows_max.is_none();
+    let may_be_point_read = is_autocommit(&backend.state, options) && options.rows_max.is_none();
     let point_read = if may_be_point_read { run_point_read(backend, prepared, params, options, client) } else { None };
     match point_read.map(Ok).or_else(|| run_without_waiting(backend, prepared, params, options, client)) {
         Some(Ok(completed)) if admission == Admission::Control => Ok(completed),
         Some(Ok(completed)) if on_reader::complete_read(backend, number) => {
             backend.consecutive_reads = backend.consecutive_reads.saturating_add(1);
             if matches!(backend.state, TransactionState::Idle) {
-                protocol::close_transaction_portals(backend);
+                protocol::close_transaction_portals(backend.session_state.get_mut());
             }
             Ok(completed)
         }

@@ -79,7 +79,7 @@ pub(super) fn can_leave(backend: &Backend) -> bool {
         || is_audited(backend)
         || backend.is_pooled() && pooled::has_objects(backend)
         || backend.temporary_objects().is_some();
-    matches!(backend.state, TransactionState::Idle) && !is_pinned && objects::can_move(backend)
+    matches!(backend.state, TransactionState::Idle) && !is_pinned && objects::can_move(backend.session_state.get())
 }
 
 #[doc(hidden)]

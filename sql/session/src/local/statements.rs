@@ -67,8 +67,8 @@ pub(super) fn utility_of(prepared: &Prepared) -> Option<&Utility> {
 }
 
 /// Returns whether the statement is a transaction of its own.
-pub(super) fn is_autocommit(backend: &Backend, options: ResultOptions<'_>) -> bool {
-    options.alone && matches!(backend.state, TransactionState::Idle)
+pub(super) fn is_autocommit(transaction: &TransactionState, options: ResultOptions<'_>) -> bool {
+    options.alone && matches!(transaction, TransactionState::Idle)
 }
 
 /// Returns whether a coordinator would start a client's statement.
@@ -161,7 +161,7 @@ fn admit(
     let forwarded = movement(backend).history.forwarded.take();
     let Some(shard) = sibling_with_rows(backend, prepared, params) else { return Ok(()) };
     let count = 1 + forwarded.filter(|(last, _)| last == shard).map_or(0, |(_, count)| count);
-    if is_autocommit(backend, options)
+    if is_autocommit(&backend.state, options)
         && count < AUTOCOMMITS_BEFORE_MOVE
         && admission(backend, prepared) == Admission::Run
     {
