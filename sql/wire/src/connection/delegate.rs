@@ -37,7 +37,7 @@ pub(crate) async fn serve_delegate(
         connection.session.disable_moves();
         match replication::connect(&connection.session) {
             Ok(state) => connection.replication = Some(Box::new(state)),
-            Err(error) => return refuse(connection.into_buffered(), &error).await,
+            Err(error) => return refuse(connection.buffered, &error).await,
         }
     }
     directory.participants.borrow_mut().insert(process, Vec::new());
