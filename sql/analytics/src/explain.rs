@@ -1,7 +1,8 @@
-//! EXPLAIN output of logical plans, in PostgreSQL's format.
+//! The plan tree of a logical plan, for EXPLAIN.
 
 use std::sync::Arc;
 
+use cairn_sql_binder::plan_tree::{AggregateStrategy, JoinMethod, NodeKind, PlanNode, PlanTree, Property, ScanNode};
 use cairn_sql_binder::tree::Expr as Tree;
 use cairn_sql_catalog::schema::{Table, TableKey};
 use cairn_sql_types::kernel::{EvalContext, EvalSettings, NoCatalogHost};
@@ -17,31 +18,38 @@ use crate::leaf::key::Access;
 use crate::leaf::source::Source;
 use crate::materialize::{self, Materialized, MaterializedTable};
 
-/// Returns the lines of a plan. The last line names the executor. A materialized subplan is shown at its first reader.
-pub(crate) fn lines(plan: &LogicalPlan, session: &SessionState) -> Vec<String> {
-    let mut lines = Vec::new();
-    Printer { session, shown: Vec::new() }.node(plan, 0, &mut lines);
-    lines.push("Executor: analytics".to_owned());
-    lines
+/// Describes a plan. A materialized subplan is shown at its first reader.
+pub(crate) fn tree(plan: &LogicalPlan, session: &SessionState) -> PlanTree {
+    tree_of(Describer { session, shown: Vec::new() }.nodes(plan))
 }
 
-struct Printer<'a> {
+/// Builds the tree of the topmost visible operator.
+pub(crate) fn tree_of(mut top: Vec<PlanNode>) -> PlanTree {
+    PlanTree::new(top.pop().unwrap_or_else(|| PlanNode::new("Result")), "analytics")
+}
+
+struct Describer<'a> {
     session: &'a SessionState,
     shown: Vec<*const Materialized>,
 }
 
-impl Printer<'_> {
-    fn node(&mut self, plan: &LogicalPlan, depth: usize, lines: &mut Vec<String>) {
-        print(plan, depth, lines, &mut |input, depth, lines| self.node(input, depth, lines));
-        let Some(materialized) =
-            materialized(plan).filter(|materialized| !self.shown.contains(&Arc::as_ptr(materialized)))
-        else {
-            return;
-        };
-        self.shown.push(Arc::as_ptr(&materialized));
-        // A plan that cannot be optimized is shown as it is.
-        let plan = self.session.optimize(&materialized.plan).unwrap_or_else(|_| materialized.plan.clone());
-        self.node(&plan, depth + 1, lines);
+impl Describer<'_> {
+    /// Describes an operator, or its inputs if PostgreSQL has no such node.
+    fn nodes(&mut self, plan: &LogicalPlan) -> Vec<PlanNode> {
+        let mut children = Vec::new();
+        for input in plan.inputs() {
+            children.extend(self.nodes(input));
+        }
+        if let Some(materialized) = materialized(plan).filter(|own| !self.shown.contains(&Arc::as_ptr(own))) {
+            self.shown.push(Arc::as_ptr(&materialized));
+            // A plan that cannot be optimized is shown as it is.
+            let plan = self.session.optimize(&materialized.plan).unwrap_or_else(|_| materialized.plan.clone());
+            children.extend(self.nodes(&plan));
+        }
+        match describe(plan) {
+            Some(node) => vec![PlanNode { children, ..node }],
+            None => children,
+        }
     }
 }
 
@@ -51,101 +59,75 @@ fn materialized(plan: &LogicalPlan) -> Option<Arc<Materialized>> {
     crate::materialize::scanned::<MaterializedTable>(scan).map(|table| table.0.clone())
 }
 
-/// Prints one node; `below` prints its inputs.
-fn print(
-    plan: &LogicalPlan,
-    depth: usize,
-    lines: &mut Vec<String>,
-    below: &mut dyn FnMut(&LogicalPlan, usize, &mut Vec<String>),
-) {
-    let Some((title, details)) = describe(plan) else {
-        // PostgreSQL shows no nodes for projections and aliases.
-        return plan.inputs().into_iter().for_each(|input| below(input, depth, lines));
+fn describe(plan: &LogicalPlan) -> Option<PlanNode> {
+    let kind: NodeKind = match plan {
+        LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_) => return None,
+        LogicalPlan::TableScan(scan) => return Some(leaf(scan)),
+        LogicalPlan::Filter(_) => "Filter".into(),
+        LogicalPlan::Sort(_) => "Sort".into(),
+        LogicalPlan::Limit(_) => "Limit".into(),
+        LogicalPlan::EmptyRelation(_) => "Result".into(),
+        LogicalPlan::RecursiveQuery(_) => "Recursive Union".into(),
+        LogicalPlan::Aggregate(own) if own.group_expr.is_empty() => NodeKind::Aggregate(AggregateStrategy::Plain, None),
+        LogicalPlan::Aggregate(_) => NodeKind::Aggregate(AggregateStrategy::Hashed, None),
+        LogicalPlan::Extension(extension) => extension.node.name().into(),
+        LogicalPlan::Join(join) if join.on.is_empty() => join_kind(JoinMethod::NestedLoop, join.join_type),
+        LogicalPlan::Join(join) => join_kind(JoinMethod::Hash, join.join_type),
+        other => other.display().to_string().into(),
     };
-    lines.extend(placed(title, details, depth));
-    plan.inputs().into_iter().for_each(|input| below(input, depth + 1, lines));
+    Some(PlanNode::new(kind))
 }
 
-/// Returns a node's title and detail lines, indented for `depth`.
-pub(crate) fn placed(title: String, details: Vec<String>, depth: usize) -> impl Iterator<Item = String> {
-    let (indent, arrow) = match depth {
-        0 => (0, ""),
-        depth => (6 * depth - 4, "->  "),
-    };
-    let title = format!("{:indent$}{arrow}{title}", "");
-    let indent = 6 * depth + 2;
-    std::iter::once(title).chain(details.into_iter().map(move |detail| format!("{:indent$}{detail}", "")))
-}
-
-fn describe(plan: &LogicalPlan) -> Option<(String, Vec<String>)> {
-    let plain = |title: &str| Some((title.to_owned(), Vec::new()));
-    match plan {
-        LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_) => None,
-        LogicalPlan::TableScan(scan) => Some(leaf(scan)),
-        LogicalPlan::Filter(_) => plain("Filter"),
-        LogicalPlan::Sort(_) => plain("Sort"),
-        LogicalPlan::Limit(_) => plain("Limit"),
-        LogicalPlan::EmptyRelation(_) => plain("Result"),
-        LogicalPlan::RecursiveQuery(_) => plain("Recursive Union"),
-        LogicalPlan::Aggregate(aggregate) if aggregate.group_expr.is_empty() => plain("Aggregate"),
-        LogicalPlan::Aggregate(_) => plain("HashAggregate"),
-        LogicalPlan::Extension(extension) => plain(extension.node.name()),
-        LogicalPlan::Join(join) => {
-            plain(&join_title(if join.on.is_empty() { "Nested Loop" } else { "Hash" }, join.join_type))
-        }
-        other => Some((other.display().to_string(), Vec::new())),
-    }
-}
-
-pub(crate) fn join_title(method: &str, join_type: JoinType) -> String {
+pub(crate) fn join_kind(method: JoinMethod, join_type: JoinType) -> NodeKind {
     let kind = match join_type {
-        JoinType::Inner => "",
-        JoinType::Left => " Left",
-        JoinType::Right => " Right",
-        JoinType::Full => " Full",
-        JoinType::LeftSemi | JoinType::RightSemi => " Semi",
-        JoinType::LeftAnti | JoinType::RightAnti => " Anti",
-        JoinType::LeftMark | JoinType::RightMark => " Mark",
+        JoinType::Inner => None,
+        JoinType::Left => Some("Left"),
+        JoinType::Right => Some("Right"),
+        JoinType::Full => Some("Full"),
+        JoinType::LeftSemi | JoinType::RightSemi => Some("Semi"),
+        JoinType::LeftAnti | JoinType::RightAnti => Some("Anti"),
+        JoinType::LeftMark | JoinType::RightMark => Some("Mark"),
     };
-    let is_plain_loop = method == "Nested Loop" && kind.is_empty();
-    format!("{method}{kind}{}", if is_plain_loop { "" } else { " Join" })
+    NodeKind::Join(method, kind)
 }
 
-fn leaf(scan: &TableScan) -> (String, Vec<String>) {
-    let unknown = || ("Scan".to_owned(), Vec::new());
+/// Describes a reader of a materialized subplan.
+pub(crate) fn materialized_kind(materialized: &Materialized) -> NodeKind {
+    materialized.name.clone().map_or_else(|| "Materialize".into(), NodeKind::CteScan)
+}
+
+fn leaf(scan: &TableScan) -> PlanNode {
     if let Some(table) = materialize::scanned::<MaterializedTable>(scan) {
-        return (table.0.title(), Vec::new());
+        return PlanNode::new(materialized_kind(&table.0));
     }
-    let Some(leaf) = materialize::scanned::<Leaf>(scan) else { return ("WorkTable Scan".to_owned(), Vec::new()) };
-    let Ok((conditions, access)) = leaf.plan(&scan.filters) else { return unknown() };
+    let Some(leaf) = materialize::scanned::<Leaf>(scan) else { return PlanNode::new("WorkTable Scan") };
+    let Ok((conditions, access)) = leaf.plan(&scan.filters) else { return PlanNode::new("Scan") };
     scanned(&leaf.source, access.as_ref(), &conditions)
 }
 
-/// Returns the title and filter lines of a leaf.
-pub(crate) fn scanned(source: &Source, access: Option<&Access>, conditions: &[Condition]) -> (String, Vec<String>) {
-    let (title, table) = match (source, access) {
-        (Source::Table(table), Some(access)) => (access_title(table, access), Some(&**table)),
-        (Source::Sequence(sequence), _) => (format!("Seq Scan on {}", sequence.name), None),
-        (Source::File(file), _) => (format!("Function Scan on {}", file.function()), None),
-        (Source::System(relation), _) => (format!("Seq Scan on {}", relation.name), None),
-        (Source::Values(_), _) | (Source::Table(_), None) => ("Values Scan".to_owned(), None),
+/// Describes a leaf.
+pub(crate) fn scanned(source: &Source, access: Option<&Access>, conditions: &[Condition]) -> PlanNode {
+    let (kind, table) = match (source, access) {
+        (Source::Table(table), Some(access)) => (access_kind(table, access), Some(table.clone())),
+        (Source::Sequence(sequence), _) => (NodeKind::scan("Seq Scan", &sequence.name), None),
+        (Source::File(file), _) => (NodeKind::scan("Function Scan", file.function()), None),
+        (Source::System(relation), _) => (NodeKind::scan("Seq Scan", relation.name), None),
+        (Source::Values(_), _) | (Source::Table(_), None) => (NodeKind::from("Values Scan"), None),
     };
-    let filters: Vec<String> = conditions.iter().map(|condition| text(&condition.tree, table)).collect();
-    let details = match filters.len() {
-        0 => Vec::new(),
-        1 => vec![format!("Filter: {}", filters[0])],
-        _ => vec![format!("Filter: ({})", filters.join(" AND "))],
-    };
-    (title, details)
+    let filters: Vec<String> = conditions.iter().map(|condition| text(&condition.tree, table.as_deref())).collect();
+    let mut node = PlanNode::new(kind);
+    node.properties.extend((!filters.is_empty()).then(|| ("Filter", Property::conjunction(&filters))));
+    node.scanned = table.map(|table| (table, conditions.iter().map(|condition| condition.tree.clone()).collect()));
+    node
 }
 
-fn access_title(table: &Table, access: &Access) -> String {
-    let narrowed = access.equal > 0 || access.ranged;
-    match (&access.index, &table.key) {
-        (Some(index), _) => format!("Index Scan using {} on {}", index.name, table.name),
-        (None, TableKey::Primary { name, .. }) if narrowed => format!("Index Scan using {name} on {}", table.name),
-        _ => format!("Seq Scan on {}", table.name),
-    }
+fn access_kind(table: &Table, access: &Access) -> NodeKind {
+    let index = match (&access.index, &table.key) {
+        (Some(index), _) => index.name.to_string(),
+        (None, TableKey::Primary { name, .. }) if access.equal > 0 || access.ranged => name.to_string(),
+        _ => return NodeKind::scan("Seq Scan", &table.name),
+    };
+    NodeKind::Scan(ScanNode { indexes: vec![index], ..ScanNode::new("Index Scan", &table.name) })
 }
 
 /// Formats a constant: `3`, `'x'::text`, `'1995-01-01'::date`.

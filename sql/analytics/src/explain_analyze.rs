@@ -2,61 +2,50 @@
 
 use std::sync::Arc;
 
+use cairn_sql_binder::plan_tree::{AggregateStrategy, JoinMethod, NodeKind, PlanNode, PlanTree};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, SortMergeJoinExec};
 use datafusion::physical_plan::projection::ProjectionExec;
 
-use crate::explain::{join_title, placed};
+use crate::explain::{join_kind, materialized_kind, tree_of};
 use crate::gather::GatherExec;
-use crate::instrument::{InstrumentedExec, PlanLine};
+use crate::instrument::InstrumentedExec;
 use crate::leaf::LeafExec;
 use crate::materialize::{MaterializeExec, Materialized};
 use crate::outer_join::OuterJoinFenceExec;
 use crate::wrapper::WrapperExec;
 
-/// Returns the lines of an instrumented plan. A materialized subplan is shown at its first reader.
-pub(crate) fn lines(plan: &Arc<dyn ExecutionPlan>) -> Vec<PlanLine> {
-    let mut printer = Printer { lines: Vec::new(), shown: Vec::new() };
-    printer.node(plan, 0);
-    printer.lines
+/// Describes an instrumented plan. A materialized subplan is shown at its first reader.
+pub(crate) fn tree(plan: &Arc<dyn ExecutionPlan>) -> PlanTree {
+    tree_of(nodes(plan, &mut Vec::new()))
 }
 
-struct Printer {
-    lines: Vec<PlanLine>,
-    shown: Vec<*const Materialized>,
-}
-
-impl Printer {
-    fn node(&mut self, plan: &Arc<dyn ExecutionPlan>, depth: usize) {
-        let (plan, actual) = match plan.downcast_ref::<InstrumentedExec>() {
-            Some(watched) => (&watched.plan, Some(watched.actual())),
-            None => (plan, None),
-        };
-        let below = match describe(plan) {
-            // PostgreSQL shows no nodes for projections and pass-through operators.
-            None => depth,
-            Some((title, details)) => {
-                let begun = self.lines.len();
-                self.lines.extend(placed(title, details, depth).map(|text| PlanLine { text, actual: None }));
-                self.lines[begun].actual = actual;
-                depth + 1
-            }
-        };
-        plan.children().into_iter().for_each(|child| self.node(child, below));
-        let materialized = plan.downcast_ref::<MaterializeExec>().map(MaterializeExec::materialized);
-        if let Some(materialized) = materialized.filter(|materialized| !self.shown.contains(&Arc::as_ptr(materialized)))
-        {
-            self.shown.push(Arc::as_ptr(materialized));
-            if let Some(plan) = materialized.physical() {
-                self.node(plan, below);
-            }
+/// Describes an operator, or its inputs if PostgreSQL has no such node.
+fn nodes(plan: &Arc<dyn ExecutionPlan>, shown: &mut Vec<*const Materialized>) -> Vec<PlanNode> {
+    let (plan, actual) = match plan.downcast_ref::<InstrumentedExec>() {
+        Some(watched) => (&watched.plan, Some(watched.actual())),
+        None => (plan, None),
+    };
+    let mut children = Vec::new();
+    for child in plan.children() {
+        children.extend(nodes(child, shown));
+    }
+    let materialized = plan.downcast_ref::<MaterializeExec>().map(MaterializeExec::materialized);
+    if let Some(materialized) = materialized.filter(|materialized| !shown.contains(&Arc::as_ptr(materialized))) {
+        shown.push(Arc::as_ptr(materialized));
+        if let Some(plan) = materialized.physical() {
+            children.extend(nodes(plan, shown));
         }
+    }
+    match describe(plan) {
+        Some(node) => vec![PlanNode { actual, children, ..node }],
+        None => children,
     }
 }
 
-fn describe(plan: &Arc<dyn ExecutionPlan>) -> Option<(String, Vec<String>)> {
+fn describe(plan: &Arc<dyn ExecutionPlan>) -> Option<PlanNode> {
     let is_merged_above = plan.downcast_ref::<GatherExec>().is_some_and(GatherExec::is_partitioned);
     let passes_on = plan.is::<CooperativeExec>() || plan.is::<WrapperExec>() || plan.is::<OuterJoinFenceExec>();
     if plan.is::<ProjectionExec>() || passes_on || is_merged_above {
@@ -65,25 +54,25 @@ fn describe(plan: &Arc<dyn ExecutionPlan>) -> Option<(String, Vec<String>)> {
     if let Some(leaf) = plan.downcast_ref::<LeafExec>() {
         return Some(leaf.described());
     }
-    let title = if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
-        join_title("Hash", join.join_type)
+    let kind = if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
+        join_kind(JoinMethod::Hash, join.join_type)
     } else if let Some(join) = plan.downcast_ref::<SortMergeJoinExec>() {
-        join_title("Merge", join.join_type())
+        join_kind(JoinMethod::Merge, join.join_type())
     } else if let Some(join) = plan.downcast_ref::<NestedLoopJoinExec>() {
-        join_title("Nested Loop", *join.join_type())
+        join_kind(JoinMethod::NestedLoop, *join.join_type())
     } else if let Some(groups) = plan.downcast_ref::<AggregateExec>() {
-        groups_title(groups)
+        aggregate_kind(groups)
     } else if let Some(materialized) = plan.downcast_ref::<MaterializeExec>() {
-        materialized.materialized().title()
+        materialized_kind(materialized.materialized())
     } else {
         named(plan.name())
     };
-    Some((title, Vec::new()))
+    Some(PlanNode::new(kind))
 }
 
-fn named(operator: &str) -> String {
+fn named(operator: &str) -> NodeKind {
     let title = match operator {
-        "CrossJoinExec" => "Nested Loop",
+        "CrossJoinExec" => return NodeKind::Join(JoinMethod::NestedLoop, None),
         "GlobalLimitExec" | "LocalLimitExec" => "Limit",
         "EmptyExec" | "PlaceholderRowExec" => "Result",
         "ExchangeExec" => "Redistribute",
@@ -93,14 +82,15 @@ fn named(operator: &str) -> String {
         // Drop "Exec" and any implementation detail after it.
         name => name.split("Exec").next().unwrap_or(name),
     };
-    title.to_owned()
+    title.into()
 }
 
-fn groups_title(groups: &AggregateExec) -> String {
+fn aggregate_kind(groups: &AggregateExec) -> NodeKind {
     let stage = match groups.mode() {
-        AggregateMode::Partial => "Partial ",
-        AggregateMode::Final | AggregateMode::FinalPartitioned => "Finalize ",
-        _ => "",
+        AggregateMode::Partial => Some("Partial"),
+        AggregateMode::Final | AggregateMode::FinalPartitioned => Some("Finalize"),
+        _ => None,
     };
-    format!("{stage}{}", if groups.group_expr().is_empty() { "Aggregate" } else { "HashAggregate" })
+    let strategy = if groups.group_expr().is_empty() { AggregateStrategy::Plain } else { AggregateStrategy::Hashed };
+    NodeKind::Aggregate(strategy, stage)
 }

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use cairn_sql_binder::plan_tree::{Measurement, PlanTree};
 use datafusion::common::Result;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
@@ -44,7 +45,7 @@ pub struct Actual {
 /// Receives the EXPLAIN ANALYZE output of a query.
 #[derive(Default, Debug)]
 pub struct Measured {
-    lines: Mutex<Vec<PlanLine>>,
+    tree: Mutex<Option<PlanTree>>,
     /// The functions and constructs that were evaluated one row at a time.
     row_wise: Mutex<BTreeSet<&'static str>>,
 }
@@ -52,16 +53,23 @@ pub struct Measured {
 impl Measured {
     /// Returns the lines, which are empty until the query has finished.
     pub fn lines(&self) -> Vec<PlanLine> {
-        self.lines.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        let Some(tree) = self.tree() else { return Vec::new() };
+        let actual = |Measurement { loops, rows, first_ms, total_ms }| Actual { loops, rows, first_ms, total_ms };
+        let lines = tree.lines().into_iter();
+        lines.map(|(text, node)| PlanLine { text, actual: node.and_then(|node| node.actual).map(actual) }).collect()
     }
 
-    /// Stores the lines of the operators, and appends the summary.
-    pub(crate) fn set(&self, mut lines: Vec<PlanLine>) {
+    /// Returns the measured plan, once the query has finished.
+    #[doc(hidden)]
+    pub fn tree(&self) -> Option<PlanTree> {
+        self.tree.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Stores the measured plan, and completes its summary.
+    pub(crate) fn set(&self, mut tree: PlanTree) {
         let names: Vec<&str> = self.row_wise.lock().unwrap_or_else(PoisonError::into_inner).iter().copied().collect();
-        let row_wise = (!names.is_empty()).then(|| format!("Row-at-a-time: {}", names.join(", ")));
-        let summary = std::iter::once("Executor: analytics".to_owned()).chain(row_wise);
-        lines.extend(summary.map(|text| PlanLine { text, actual: None }));
-        *self.lines.lock().unwrap_or_else(PoisonError::into_inner) = lines;
+        tree.summary.extend((!names.is_empty()).then(|| ("Row-at-a-time", names.join(", "))));
+        *self.tree.lock().unwrap_or_else(PoisonError::into_inner) = Some(tree);
     }
 
     pub(crate) fn note_row_wise(&self, name: &'static str) {
@@ -107,12 +115,12 @@ pub(crate) struct InstrumentedExec {
 }
 
 impl InstrumentedExec {
-    pub(crate) fn actual(&self) -> Actual {
+    pub(crate) fn actual(&self) -> Measurement {
         let count = |count: &AtomicU64| count.load(Ordering::Relaxed);
         let loops = count(&self.counts.loops);
         let each = loops.max(1);
         let millis = |nanos: &AtomicU64| count(nanos) as f64 / each as f64 / 1e6;
-        Actual {
+        Measurement {
             loops,
             rows: (count(&self.counts.rows) + each / 2) / each,
             first_ms: millis(&self.counts.first_nanos),

@@ -245,7 +245,7 @@ async fn produce(
         }
     }
     if let Some(measured) = &run.measured {
-        measured.set(explain_analyze::lines(&physical));
+        measured.set(explain_analyze::tree(&physical));
     }
     Ok(())
 }

@@ -57,6 +57,8 @@ mod lock_query;
 pub mod merge;
 pub mod partial_aggregate;
 pub mod partition;
+#[doc(hidden)]
+pub mod plan_tree;
 mod planned;
 pub mod plpgsql;
 pub mod quantified;

@@ -178,7 +178,7 @@ pub(crate) async fn run_utility(
         Utility::Explain { .. } => {
             return explain::run_explain(backend, &prepared, params, options, deadline, client).await;
         }
-        Utility::Vacuum { vacuum, .. } => return run_vacuum(backend, *vacuum, options, deadline).await,
+        Utility::Vacuum { vacuum, tables } => return run_vacuum(backend, tables, *vacuum, options, deadline).await,
         Utility::CheckTable { table, repair } => {
             return Box::pin(crate::check::run_check_table(backend, &prepared, *table, *repair, options, client)).await;
         }
@@ -472,11 +472,12 @@ async fn run_discard(
 /// Executes VACUUM, which removes dead row versions. It and ANALYZE make the planner sample the tables again.
 async fn run_vacuum(
     backend: &mut Backend,
+    tables: &[std::sync::Arc<cairn_sql_catalog::schema::Table>],
     vacuum: bool,
     options: ResultOptions<'_>,
     deadline: Option<Instant>,
 ) -> Result<Completed, Failure> {
-    Box::pin(statistics::analyze(backend, deadline)).await?;
+    Box::pin(statistics::analyze(backend, tables, deadline)).await?;
     // An unreachable replica set leaves the earlier estimates in place.
     if backend.core.has_remote_tiers()
         && let Err(error) = Box::pin(refresh_remote_sizes(backend, deadline)).await

@@ -1,20 +1,29 @@
-//! EXPLAIN output, in PostgreSQL's format where the plan nodes correspond.
+//! The description of a plan's operators, from which EXPLAIN gets its plan tree.
 
+use std::sync::Arc;
+
+use cairn_sql_binder::plan_tree::{self, Estimate, PlanNode, PlanTree, ScanNode};
+pub(crate) use cairn_sql_binder::plan_tree::{AggregateStrategy, JoinMethod, NodeKind, SubplanRole};
 use cairn_sql_binder::tree::Expr;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::trigger::Event;
 
 pub(crate) use crate::deparse::Names;
+use crate::exec::instrument::Counters;
 use crate::exec::register::RegisterId;
 use crate::plan::ShortPlan;
 use crate::plan::access::IndexScan;
+use crate::plan::cost::Cost;
 use crate::shape::{IndexRef, TableShape};
 
 /// The description of a plan node. Its expressions are formatted only when EXPLAIN asks for them.
 pub(crate) struct Explain {
-    title: String,
-    /// A line above the node, such as `SubPlan 1`.
-    heading: Option<String>,
+    kind: Box<NodeKind>,
+    role: Option<SubplanRole>,
+    table: Option<Arc<Table>>,
+    estimate: Option<Estimate>,
+    /// The counters of its operator, in a plan for EXPLAIN ANALYZE.
+    pub(crate) counters: Option<Arc<Counters>>,
     /// The register of a scan that may turn out to be index-only.
     register: Option<RegisterId>,
     properties: Vec<Property>,
@@ -31,20 +40,33 @@ struct Property {
 impl ShortPlan {
     /// Returns the lines of the plan. The last line names the executor.
     pub fn explain(&self) -> Vec<String> {
-        let mut lines = Vec::new();
-        self.explain.0.print(0, &self.explain.1, &mut lines);
-        lines.push("Executor: short".to_owned());
-        lines
+        self.tree(false).text()
+    }
+
+    /// Returns the plan tree. It includes the fallbacks that have not run only if `verbose` is set.
+    #[doc(hidden)]
+    pub fn tree(&self, verbose: bool) -> PlanTree {
+        let (root, names) = &self.explain;
+        PlanTree::new(root.node(names, None, verbose, root.has_run()), "short")
     }
 }
 
-fn relation_name(table: &Table, alias: &str) -> String {
-    if *alias == *table.name { alias.to_owned() } else { format!("{} {alias}", table.name) }
+impl From<Cost> for Estimate {
+    fn from(cost: Cost) -> Self {
+        Self { rows: cost.rows, startup: cost.once + cost.startup, total: cost.once + cost.total }
+    }
 }
 
 impl Explain {
-    pub(crate) fn new(title: impl Into<String>) -> Self {
-        Self { title: title.into(), heading: None, register: None, properties: Vec::new(), children: Vec::new() }
+    pub(crate) fn new(kind: impl Into<NodeKind>) -> Self {
+        let (kind, properties, children) = (Box::new(kind.into()), Vec::new(), Vec::new());
+        Self { kind, role: None, table: None, estimate: None, counters: None, register: None, properties, children }
+    }
+
+    fn of_table(method: &str, table: &Arc<Table>, alias: &str, indexes: &[&str], backward: bool) -> Self {
+        let indexes = indexes.iter().map(|index| (*index).to_owned()).collect();
+        let scan = ScanNode { backward, indexes, alias: alias.to_owned(), ..ScanNode::new(method, &table.name) };
+        Self { table: Some(table.clone()), ..Self::new(NodeKind::Scan(scan)) }
     }
 
     /// Describes a write. Without an event, it is a MERGE.
@@ -55,22 +77,21 @@ impl Explain {
             Some(Event::Delete | Event::Truncate) => "Delete",
             None => "Merge",
         };
-        Self::new(format!("{verb} on {}", table.name))
+        Self::new(NodeKind::Modify(verb, table.name.clone()))
     }
 
     pub(crate) fn scan(shape: &TableShape, alias: &str, scan: &IndexScan) -> Self {
-        let (name, backward) = (relation_name(&shape.table, alias), if scan.backward { " Backward" } else { "" });
-        Self::new(match scan.index {
+        match scan.index {
             IndexRef::Primary if shape.has_row_id() || scan.condition.is_whole() && !scan.backward => {
-                format!("Seq Scan{backward} on {name}")
+                Self::of_table("Seq Scan", &shape.table, alias, &[], scan.backward)
             }
-            index => format!("Index Scan{backward} using {} on {name}", shape.name(index)),
-        })
+            index => Self::of_table("Index Scan", &shape.table, alias, &[shape.name(index)], scan.backward),
+        }
     }
 
     /// Describes the scan of a partitioned table.
-    pub(crate) fn append(table: &Table, alias: &str, merges: bool) -> Self {
-        Self::new(format!("{}Append on {}", if merges { "Merge " } else { "" }, relation_name(table, alias)))
+    pub(crate) fn append(table: &Arc<Table>, alias: &str, merges: bool) -> Self {
+        Self::of_table(if merges { "Merge Append" } else { "Append" }, table, alias, &[], false)
     }
 
     /// Describes a scan that may use several indexes.
@@ -83,15 +104,19 @@ impl Explain {
         let mut indexes: Vec<&str> = indexes.collect();
         indexes.sort_unstable();
         indexes.dedup();
-        Self::new(format!("{kind} using {} on {}", indexes.join(", "), relation_name(&shape.table, alias)))
+        Self::of_table(kind, &shape.table, alias, &indexes, false)
     }
 
     pub(crate) fn of_register(self, register: RegisterId) -> Self {
         Self { register: Some(register), ..self }
     }
 
-    pub(crate) fn titled(self, heading: String) -> Self {
-        Self { heading: Some(heading), ..self }
+    pub(crate) fn in_role(self, role: SubplanRole) -> Self {
+        Self { role: Some(role), ..self }
+    }
+
+    pub(crate) fn estimated(self, cost: Cost) -> Self {
+        Self { estimate: Some(cost.into()), ..self }
     }
 
     /// Adds an input.
@@ -123,37 +148,36 @@ impl Explain {
     }
 
     /// Marks the scans into these registers as index-only.
-    pub(crate) fn with_index_only(self, registers: &[RegisterId]) -> Self {
-        let title = match self.register.is_some_and(|register| registers.contains(&register)) {
-            true => self.title.replacen("Index Scan", "Index Only Scan", 1),
-            false => self.title,
-        };
-        Self {
-            title,
-            children: self.children.into_iter().map(|child| child.with_index_only(registers)).collect(),
-            ..self
+    pub(crate) fn with_index_only(mut self, registers: &[RegisterId]) -> Self {
+        if let NodeKind::Scan(scan) = &mut *self.kind
+            && self.register.is_some_and(|register| registers.contains(&register))
+        {
+            scan.method = "Index Only Scan".to_owned();
         }
+        Self { children: self.children.into_iter().map(|child| child.with_index_only(registers)).collect(), ..self }
     }
 
-    /// Prints the node, whose text starts in this column. All nodes but the root get an arrow.
-    fn print(&self, mut column: usize, names: &Names, lines: &mut Vec<String>) {
-        if let Some(heading) = &self.heading {
-            lines.push(format!("{:indent$}{heading}", "", indent = column - 4));
-            column += 2;
-        }
-        lines.push(match column.checked_sub(4) {
-            Some(indent) => format!("{:indent$}->  {}", "", self.title),
-            None => self.title.clone(),
-        });
-        for Property { label, exprs, is_list } in &self.properties {
+    fn has_run(&self) -> bool {
+        self.counters.as_ref().is_some_and(|counters| counters.measurement().loops > 0)
+    }
+
+    /// Formats the node. If the planner has estimated it only together with its parent, it shows the estimate `above`.
+    fn node(&self, names: &Names, above: Option<Estimate>, verbose: bool, is_measured: bool) -> PlanNode {
+        let property = |Property { label, exprs, is_list }: &Property| {
             let texts: Vec<String> = exprs.iter().map(|expr| names.expr(expr)).collect();
-            let text = match texts.as_slice() {
-                [] => (*label).to_owned(),
-                [_, _, ..] if !is_list => format!("{label}: ({})", texts.join(" AND ")),
-                _ => format!("{label}: {}", texts.join(", ")),
-            };
-            lines.push(format!("{:indent$}{text}", "", indent = column + 2));
+            (*label, if *is_list { plan_tree::Property::List(texts) } else { plan_tree::Property::conjunction(&texts) })
+        };
+        let is_shown =
+            |child: &&Explain| verbose || child.has_run() || !matches!(child.role, Some(SubplanRole::Fallback));
+        let (estimate, children) = (self.estimate.or(above), self.children.iter().filter(is_shown));
+        PlanNode {
+            role: self.role.clone(),
+            properties: self.properties.iter().map(property).collect(),
+            scanned: self.table.clone().map(|table| (table, Vec::new())),
+            estimate,
+            actual: self.counters.as_ref().filter(|_| is_measured).map(|counters| counters.measurement()),
+            children: children.map(|child| child.node(names, estimate, verbose, is_measured)).collect(),
+            ..PlanNode::new(NodeKind::clone(&self.kind))
         }
-        self.children.iter().for_each(|child| child.print(column + 6, names, lines));
     }
 }

@@ -1,7 +1,7 @@
 //! The short executor: it runs queries and all writes row by row on the core, without Arrow or other threads.
 //!
 //! ```text
-//!   tree::Statement --plan--> decisions --build--> ShortPlan (cached, independent of parameter values)
+//!   tree::Statement --plan--> decisions --build--> ShortPlan (cached, correct for all parameter values)
 //!                                                      |
 //!                                execute(ExecContext, RowSink) --> Ok(Done)
 //!                                                      |           Err(Stop::Error): reported to the client
@@ -71,9 +71,13 @@ pub use constant::{Condition, eval_constant};
 pub use copy::CopyPlan;
 pub use deferral::{Deferrals, Due, DueReason};
 pub use exec::{Execution, lock_named};
+#[doc(hidden)]
+pub use plan::{PlanInputs, estimate_scan, plan_for};
 pub use plan::{PlanOptions, ShortPlan, plan, plan_with};
 pub use request::{Answer, Request, TriggerEvent};
 pub use row_ids::RowIds;
 pub use scratch::Scratch;
+#[doc(hidden)]
+pub use statistics::sample::SampleSlot;
 pub use statistics::{Statistics, TableStatistics};
 pub use write::DueCheck;

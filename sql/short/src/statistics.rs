@@ -1,7 +1,13 @@
-//! Table statistics for the planner: the number of rows, and how many of them share a value.
+//! Table statistics for the planner. Nothing is stored.
 //!
-//! A sample reads a few hundred entries of each index, whatever the size of the table. It is therefore taken on the core
-//! when a plan first needs it, and nothing is stored. Data that is not in memory is not read, and gets defaults.
+//! A random [`sample`] of the rows shows the distribution of values. Until a table has one, and for partial indexes,
+//! the core reads a few entries from both ends of each index, which gives the average number of rows that share a
+//! value.
+
+pub(crate) mod column;
+mod keys;
+pub(crate) mod sample;
+mod tokens;
 
 use std::collections::HashSet;
 use std::ops::Bound;
@@ -15,6 +21,7 @@ use cairn_sql_types::compare::HashKey;
 use cairn_sql_types::members::Members;
 use cairn_txn::{Direction, Engines, KeyRange};
 
+use self::sample::{SampleSlot, TableSample};
 use crate::shape::{IndexRef, KeyPart, TableShape, skip};
 
 /// The entries that are read from each end of an index.
@@ -26,8 +33,11 @@ const RUN_BYTES_MAX: usize = 64 << 10;
 /// The seeks with which the values of a column with few values are counted.
 const SKIPS_MAX: usize = 24;
 
-/// Smaller tables are planned as if they had this many rows, because a cached plan should survive their growth.
+/// Smaller tables without a sample are planned with this many rows, because a cached plan should survive their growth.
 const ROWS_MIN: u64 = 100;
+
+/// The factor by which a table can grow or shrink before its sample is ignored.
+const SAMPLE_GROWTH_MAX: f64 = 4.0;
 
 /// The rows that are assumed to share a value, if that is unknown.
 const GROUP_ROWS: f64 = 8.0;
@@ -42,6 +52,9 @@ pub trait Statistics {
 #[derive(Debug, Default)]
 pub struct TableStatistics {
     rows: u64,
+    /// The row count that the engine reported, which may be an estimate.
+    engine_rows: u64,
+    pub(crate) sample: Option<Arc<TableSample>>,
     /// For each column, the average number of rows with the same value.
     columns: Vec<Option<f64>>,
     indexes: Vec<IndexStatistics>,
@@ -64,12 +77,31 @@ impl TableStatistics {
             let entries = if shape.is_total(which) { rows } else { sampler.count(shape.space(which)) };
             sampler.index(shape.space(which), shape.parts(which), entries)
         };
-        Self { rows, columns: sampler.columns(&shape, rows), indexes: shape.all_indexes().map(index).collect() }
+        let (columns, indexes) = (sampler.columns(&shape, rows), shape.all_indexes().map(index).collect());
+        Self { rows, engine_rows: rows, sample: None, columns, indexes }
+    }
+
+    /// Adds the table's random sample, if it still describes the table.
+    #[doc(hidden)]
+    pub fn with_sample(mut self, slot: &SampleSlot) -> Self {
+        let Some(sample) = slot.get().filter(|sample| sample.rows > 0) else { return self };
+        let growth = self.engine_rows.max(1) as f64 / sample.engine_rows.max(1) as f64;
+        if growth.max(1.0 / growth) > SAMPLE_GROWTH_MAX {
+            return self;
+        }
+        let rows = (sample.rows as f64 * growth).round().max(1.0);
+        for index in self.indexes.iter_mut().filter(|index| index.entries == self.engine_rows) {
+            index.entries = rows as u64;
+            for (group, distinct) in index.groups.iter_mut().zip(sample.prefixes(index.space)) {
+                *group = Some((rows / distinct).max(1.0));
+            }
+        }
+        Self { rows: rows as u64, sample: Some(sample), ..self }
     }
 
     /// Returns whether a table that now has this many rows needs a new sample.
     pub fn is_outdated(&self, rows: u64) -> bool {
-        let (then, now) = (self.rows.max(ROWS_MIN / 8), rows.max(ROWS_MIN / 8));
+        let (then, now) = (self.engine_rows.max(ROWS_MIN / 8), rows.max(ROWS_MIN / 8));
         now > 2 * then || then > 2 * now
     }
 
@@ -79,7 +111,7 @@ impl TableStatistics {
     }
 
     pub(crate) fn rows(&self) -> f64 {
-        self.rows.max(ROWS_MIN) as f64
+        self.rows.max(if self.sample.is_some() { 1 } else { ROWS_MIN }) as f64
     }
 
     /// Estimates the number of entries of an index that have the same first `length` columns.

@@ -93,6 +93,7 @@ mod picodata;
 mod placement_transparency;
 mod placements;
 mod plan_caches;
+mod planner;
 mod plugins;
 mod privilege_sessions;
 mod privileges;

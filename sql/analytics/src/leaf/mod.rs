@@ -23,6 +23,7 @@ mod system_rows;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
+use cairn_sql_binder::plan_tree::PlanNode;
 use cairn_sql_catalog::schema::TableKey;
 use cairn_sql_types::{SqlError, TypeId};
 use datafusion::arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
@@ -186,8 +187,8 @@ pub(crate) fn partitioned(schema: SchemaRef, emission: EmissionType, partitions:
 }
 
 impl LeafExec {
-    /// Returns the title and filter lines for EXPLAIN ANALYZE.
-    pub(crate) fn described(&self) -> (String, Vec<String>) {
+    /// Describes the scan for EXPLAIN ANALYZE.
+    pub(crate) fn described(&self) -> PlanNode {
         scanned(&self.source, self.access.as_ref(), &self.wanted.conditions)
     }
 

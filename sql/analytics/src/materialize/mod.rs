@@ -129,14 +129,6 @@ impl Materialized {
         self.read.get().cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect())
     }
 
-    /// Returns the node title for EXPLAIN.
-    pub(crate) fn title(&self) -> String {
-        match &self.name {
-            Some(name) => format!("CTE Scan on {name}"),
-            None => "Materialize".to_owned(),
-        }
-    }
-
     /// Returns the row estimate, once the physical plan exists.
     pub(crate) fn expected(&self) -> Option<Estimate> {
         self.physical.get().map(|plan| *self.expected.get_or_init(|| Estimate::of(plan)))

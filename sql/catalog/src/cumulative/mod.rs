@@ -14,6 +14,7 @@ mod counter;
 mod databases;
 mod metric;
 mod relations;
+mod samples;
 mod shards;
 mod statements;
 
@@ -25,6 +26,8 @@ pub use databases::{DatabaseCounter, DatabaseCounters};
 pub use metric::{Metric, MetricKind, Sample, prometheus_text};
 pub use relations::{RelationCounter, RelationCounters, RelationCounts};
 #[doc(hidden)]
+pub use samples::{ColumnSummary, SampledTable};
+#[doc(hidden)]
 pub use shards::ShardCounts;
 pub use shards::{ShardCounter, ShardCounters};
 pub use statements::{STATEMENTS_MAX, StatementCounters, StatementKey, StatementTotals};
@@ -32,6 +35,7 @@ pub use statements::{STATEMENTS_MAX, StatementCounters, StatementKey, StatementT
 use self::counter::Slot;
 use self::databases::Databases;
 use self::relations::Relations;
+use self::samples::Samples;
 use self::shards::Shards;
 use self::statements::Statements;
 use crate::schema::Oid;
@@ -47,6 +51,7 @@ pub struct CumulativeStatistics {
     relations: Mutex<Relations>,
     statements: Mutex<Statements>,
     shards: Mutex<Shards>,
+    samples: Mutex<Samples>,
     id: std::sync::OnceLock<u64>,
     /// On the catalog leader: what the other instances have last reported.
     reported_shards: Mutex<Vec<ShardCounts>>,

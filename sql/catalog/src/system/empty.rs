@@ -141,12 +141,6 @@ empty! {
         ("stxoid", OID), ("stxdinherit", BOOL), ("stxdndistinct", TEXT), ("stxddependencies", TEXT), ("stxdmcv", TEXT),
         ("stxdexpr", TEXT),
     ];
-    12053, PG_CATALOG, "pg_stats", true => [
-        ("schemaname", NAME), ("tablename", NAME), ("attname", NAME), ("inherited", BOOL), ("null_frac", FLOAT4),
-        ("avg_width", INT4), ("n_distinct", FLOAT4), ("most_common_vals", TEXT), ("most_common_freqs", FLOAT4_ARRAY),
-        ("histogram_bounds", TEXT), ("correlation", FLOAT4), ("most_common_elems", TEXT),
-        ("most_common_elem_freqs", FLOAT4_ARRAY), ("elem_count_histogram", FLOAT4_ARRAY),
-    ];
     12058, PG_CATALOG, "pg_stats_ext", true => [
         ("schemaname", NAME), ("tablename", NAME), ("statistics_schemaname", NAME), ("statistics_name", NAME),
         ("statistics_owner", NAME), ("attnames", NAME_ARRAY), ("exprs", TEXT_ARRAY), ("kinds", CHAR_ARRAY),

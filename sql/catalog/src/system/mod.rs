@@ -7,6 +7,7 @@
 pub mod activity;
 mod classes;
 pub mod cluster;
+mod column_statistics;
 pub(crate) mod columns;
 mod constraints;
 pub(crate) mod databases;
@@ -18,6 +19,8 @@ mod extensions;
 pub(crate) mod fixed;
 mod indexes;
 mod information;
+#[doc(hidden)]
+pub mod keys;
 pub mod monitoring;
 mod objects;
 mod partitions;

@@ -1,190 +1,196 @@
-//! EXPLAIN in JSON, XML and YAML. The text plan is converted to a tree of properties with PostgreSQL's names.
+//! The output formats of EXPLAIN: text, and JSON, XML and YAML with PostgreSQL's property names.
 
-use cairn_sql_analytics::Actual;
+use cairn_sql_binder::plan_tree::{
+    AggregateStrategy, Estimate, JoinMethod, Measurement, NodeKind, PlanNode, PlanTree, Property, ScanNode, SubplanRole,
+};
 use cairn_sql_binder::utility::ExplainFormat;
 
-use crate::explain::estimate::Estimates;
-use crate::explain::tree::{Node, tree};
+/// The microseconds of one unit of cost. It puts costs on about PostgreSQL's scale, which `postgres_fdw` relies on.
+const COST_UNIT: f64 = 10.0;
 
-/// The properties of a node that hold a condition.
-const CONDITIONS: [&str; 5] = ["Index Cond", "Hash Cond", "Join Filter", "One-Time Filter", "Filter"];
+/// The properties of an object, in order.
+type Properties = Vec<(&'static str, Value)>;
 
 /// A value of a plan's property.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Value {
+enum Value {
     Text(String),
     Integer(i64),
     Decimal(f64),
     Bool(bool),
-    Object(Vec<(&'static str, Value)>),
+    Object(Properties),
     List(Vec<Value>),
 }
 
-impl Value {
-    pub(crate) fn text(&self) -> Option<&str> {
-        match self {
-            Value::Text(text) => Some(text),
-            _ => None,
+/// Everything that EXPLAIN prints.
+pub(crate) struct Report {
+    pub(crate) tree: PlanTree,
+    /// For a distributed statement, the lines after the first.
+    pub(crate) details: Vec<String>,
+    /// Whether estimates are shown.
+    pub(crate) costs: bool,
+    /// The milliseconds of planning and of execution, for ANALYZE.
+    pub(crate) times: Option<(f64, f64)>,
+}
+
+impl Report {
+    /// Returns the rows of the output.
+    pub(crate) fn format(&self, format: ExplainFormat) -> Vec<String> {
+        let mut out = String::new();
+        match format {
+            ExplainFormat::Text => return self.lines(),
+            ExplainFormat::Json => json(&Value::List(vec![self.query()]), 0, &mut out),
+            ExplainFormat::Yaml => {
+                yaml(&Value::List(vec![self.query()]), 0, &mut out);
+                out.truncate(out.trim_end().len());
+            }
+            ExplainFormat::Xml => {
+                out.push_str("<explain xmlns=\"http://www.postgresql.org/2009/explain\">\n");
+                xml("Query", &self.query(), 1, &mut out);
+                out.push_str("</explain>");
+            }
         }
+        vec![out]
     }
-}
 
-/// Rows and time of EXPLAIN ANALYZE.
-#[derive(Clone, Debug)]
-pub(crate) struct Measured {
-    /// The actual figures by the operator's line number.
-    pub(crate) nodes: Vec<(usize, Actual)>,
-    pub(crate) millis: f64,
-}
-
-/// Returns the property of the whole query that a line states, or `None` if the line is an operator.
-pub(crate) fn summary(line: &str) -> Option<(&'static str, Value)> {
-    let (name, value) = line.split_once(": ")?;
-    let name = ["Executor", "Row-at-a-time"].into_iter().find(|known| *known == name)?;
-    Some((name, Value::Text(value.to_owned())))
-}
-
-/// Formats a plan as JSON, XML or YAML. `estimates` is `None` for COSTS OFF.
-pub(crate) fn format_plan(
-    lines: &[String],
-    format: ExplainFormat,
-    estimates: Option<&Estimates>,
-    measured: Option<&Measured>,
-) -> String {
-    let mut nodes = tree(lines);
-    let summaries: Vec<_> = nodes.iter().filter_map(|node| summary(&node.title)).collect();
-    nodes.retain(|node| summary(&node.title).is_none());
-    let Some(root) = nodes.into_iter().next() else { return String::new() };
-    let plan = root.object(estimates, measured, None);
-    let mut query = vec![("Plan", plan)];
-    query.extend(summaries);
-    if let Some(measured) = measured {
-        query.push(("Planning Time", Value::Decimal(0.0)));
-        query.push(("Triggers", Value::List(Vec::new())));
-        query.push(("Execution Time", Value::Decimal(measured.millis)));
+    fn lines(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        for (text, node) in self.tree.lines() {
+            let figures = node.map(|node| self.figures(node)).unwrap_or_default();
+            lines.push(if figures.is_empty() { text } else { format!("{text}  {}", figures.join(" ")) });
+        }
+        lines.extend_from_slice(&self.details);
+        lines.extend(self.times.map(|(_, millis)| format!("Execution Time: {millis:.3} ms")));
+        lines
     }
-    let query = Value::Object(query);
-    let mut out = String::new();
-    match format {
-        ExplainFormat::Json => json(&Value::List(vec![query]), 0, &mut out),
-        ExplainFormat::Yaml => {
-            yaml(&Value::List(vec![query]), 0, &mut out);
-            out.truncate(out.trim_end().len());
-        }
-        ExplainFormat::Xml | ExplainFormat::Text => {
-            out.push_str("<explain xmlns=\"http://www.postgresql.org/2009/explain\">\n");
-            xml("Query", &query, 1, &mut out);
-            out.push_str("</explain>");
-        }
-    }
-    out
-}
 
-impl Node {
-    fn object(
-        &self,
-        estimates: Option<&Estimates>,
-        measured: Option<&Measured>,
-        relationship: Option<&'static str>,
-    ) -> Value {
-        let text = |value: &str| Value::Text(value.to_owned());
-        let (kind, mut details) = parse_title(&self.title);
-        let mut properties = vec![("Node Type", text(kind))];
-        if let Some(strategy) = details.iter().position(|(name, _)| matches!(*name, "Strategy" | "Operation")) {
-            properties.push(details.remove(strategy));
+    fn figures(&self, node: &PlanNode) -> Vec<String> {
+        let estimate = node.estimate.filter(|_| self.costs).map(|Estimate { rows, startup, total }| {
+            format!("(cost={:.2}..{:.2} rows={rows:.0} width={})", startup / COST_UNIT, total / COST_UNIT, node.width)
+        });
+        let actual = node.actual.map(|Measurement { loops, rows, first_ms, total_ms }| match loops {
+            0 => "(never executed)".to_owned(),
+            _ => format!("(actual time={first_ms:.3}..{total_ms:.3} rows={rows} loops={loops})"),
+        });
+        estimate.into_iter().chain(actual).collect()
+    }
+
+    fn query(&self) -> Value {
+        let mut query = vec![("Plan", self.node(&self.tree.root, None))];
+        query.extend((!self.details.is_empty()).then(|| ("Details", list(&self.details))));
+        query.extend(self.tree.summary.iter().map(|(label, value)| (*label, text(value))));
+        if let Some((planning, execution)) = self.times {
+            query.push(("Planning Time", Value::Decimal(planning)));
+            query.push(("Triggers", Value::List(Vec::new())));
+            query.push(("Execution Time", Value::Decimal(execution)));
         }
+        Value::Object(query)
+    }
+
+    fn node(&self, node: &PlanNode, relationship: Option<&str>) -> Value {
+        let (name, details) = kind_properties(&node.kind);
+        let mut properties = vec![("Node Type", text(name))];
         properties.extend(relationship.map(|side| ("Parent Relationship", text(side))));
-        properties.extend(self.subplan.as_deref().map(|name| ("Subplan Name", text(name))));
-        properties.push(("Parallel Aware", Value::Bool(false)));
-        properties.push(("Async Capable", Value::Bool(false)));
+        properties.extend(node.role.as_ref().map(|role| ("Subplan Name", Value::Text(role.to_string()))));
+        properties.extend([("Parallel Aware", Value::Bool(false)), ("Async Capable", Value::Bool(false))]);
         properties.extend(details);
-        if let Some(estimate) = estimates.and_then(|estimates| estimates.get(&self.line)) {
-            properties.push(("Startup Cost", Value::Decimal(estimate.startup)));
-            properties.push(("Total Cost", Value::Decimal(estimate.total)));
+        if let Some(estimate) = node.estimate.filter(|_| self.costs) {
+            properties.push(("Startup Cost", Value::Decimal(estimate.startup / COST_UNIT)));
+            properties.push(("Total Cost", Value::Decimal(estimate.total / COST_UNIT)));
             properties.push(("Plan Rows", Value::Integer(estimate.rows as i64)));
-            properties.push(("Plan Width", Value::Integer(estimate.width)));
+            properties.push(("Plan Width", Value::Integer(node.width)));
         }
-        for property in &self.properties {
-            let Some((name, value)) = property.split_once(": ") else { continue };
-            properties.extend(CONDITIONS.into_iter().find(|known| *known == name).map(|name| (name, text(value))));
-        }
-        let actual = measured.and_then(|measured| measured.nodes.iter().find(|(line, _)| *line == self.line));
-        if let Some((_, actual)) = actual {
+        properties.extend(node.properties.iter().filter_map(|(label, property)| match property {
+            Property::Text(value) => Some((*label, text(value))),
+            Property::List(items) => (!items.is_empty()).then(|| (*label, list(items))),
+        }));
+        if let Some(actual) = node.actual {
             properties.push(("Actual Startup Time", Value::Decimal(actual.first_ms)));
             properties.push(("Actual Total Time", Value::Decimal(actual.total_ms)));
             properties.push(("Actual Rows", Value::Integer(actual.rows as i64)));
             properties.push(("Actual Loops", Value::Integer(actual.loops as i64)));
         }
-        if !self.children.is_empty() {
-            let mut sides = ["Outer"].into_iter();
-            let children = self.children.iter().map(|child| {
-                let relationship = match &child.subplan {
-                    Some(name) if name.starts_with("SubPlan") => "SubPlan",
-                    Some(_) => "InitPlan",
-                    None if matches!(kind, "Append" | "Merge Append") => "Member",
-                    None => sides.next().unwrap_or("Inner"),
-                };
-                child.object(estimates, measured, Some(relationship))
-            });
-            properties.push(("Plans", Value::List(children.collect())));
-        }
+        let is_append = matches!(name, "Append" | "Merge Append");
+        properties.extend((!node.children.is_empty()).then(|| ("Plans", self.children(node, is_append))));
         Value::Object(properties)
+    }
+
+    fn children(&self, node: &PlanNode, is_append: bool) -> Value {
+        let mut first = Some("Outer");
+        let children = node.children.iter().map(|child| {
+            let relationship = match &child.role {
+                Some(SubplanRole::SubPlan(_) | SubplanRole::Fallback) => "SubPlan",
+                Some(SubplanRole::InitPlan(_) | SubplanRole::Cte(_)) => "InitPlan",
+                None if is_append => "Member",
+                None => first.take().unwrap_or("Inner"),
+            };
+            self.node(child, Some(relationship))
+        });
+        Value::List(children.collect())
     }
 }
 
-/// Parses a node's title into its node type and properties.
-pub(crate) fn parse_title(title: &str) -> (&str, Vec<(&'static str, Value)>) {
-    let text = |value: &str| Value::Text(value.to_owned());
-    let relation = |rest: &str| {
-        let (name, alias) = rest.split_once(' ').unwrap_or((rest, rest));
-        vec![("Relation Name", text(name)), ("Alias", text(alias))]
-    };
-    if let Some((how, on)) = title.split_once(" on ") {
-        if matches!(how, "Insert" | "Update" | "Delete" | "Merge") {
-            let mut details = vec![("Operation", text(how))];
-            details.extend(relation(on));
-            return ("ModifyTable", details);
+fn text(value: &str) -> Value {
+    Value::Text(value.to_owned())
+}
+
+fn list(items: &[String]) -> Value {
+    Value::List(items.iter().cloned().map(Value::Text).collect())
+}
+
+/// Returns the node type of an operator, and the properties that belong to it.
+fn kind_properties(kind: &NodeKind) -> (&str, Properties) {
+    match kind {
+        NodeKind::Plain(name) => (name.as_str(), Vec::new()),
+        NodeKind::Scan(ScanNode { method, backward, indexes, relation, alias }) => {
+            let mut details = Vec::new();
+            if !indexes.is_empty() {
+                details.push(("Scan Direction", text(if *backward { "Backward" } else { "Forward" })));
+                details.push(("Index Name", Value::Text(indexes.join(", "))));
+            }
+            details.extend([("Relation Name", text(relation)), ("Alias", text(alias))]);
+            (method.as_str(), details)
         }
-        if how == "CTE Scan" {
-            return ("CTE Scan", vec![("CTE Name", text(on)), ("Alias", text(on))]);
+        NodeKind::CteScan(name) => ("CTE Scan", vec![("CTE Name", text(name)), ("Alias", text(name))]),
+        NodeKind::Modify(operation, table) => (
+            "ModifyTable",
+            vec![("Operation", text(operation)), ("Relation Name", text(table)), ("Alias", text(table))],
+        ),
+        NodeKind::Join(method, kind) => {
+            let name = match method {
+                JoinMethod::NestedLoop => "Nested Loop",
+                JoinMethod::Hash => "Hash Join",
+                JoinMethod::Merge => "Merge Join",
+            };
+            (name, vec![("Join Type", text(kind.unwrap_or("Inner"))), ("Inner Unique", Value::Bool(false))])
         }
-        let (scan, index) = how.split_once(" using ").unwrap_or((how, ""));
-        let backward = scan.ends_with(" Backward");
-        let mut details = Vec::new();
-        if !index.is_empty() {
-            details.push(("Scan Direction", text(if backward { "Backward" } else { "Forward" })));
-            details.push(("Index Name", text(index)));
+        NodeKind::Aggregate(strategy, stage) => {
+            let strategy = match strategy {
+                AggregateStrategy::Plain => "Plain",
+                AggregateStrategy::Hashed => "Hashed",
+                AggregateStrategy::Sorted => "Sorted",
+            };
+            ("Aggregate", vec![("Strategy", text(strategy)), ("Partial Mode", text(stage.unwrap_or("Simple")))])
         }
-        details.extend(relation(on));
-        return (scan.trim_end_matches(" Backward"), details);
     }
-    let join = |kind: &str| {
-        vec![("Join Type", text(if kind.is_empty() { "Inner" } else { kind })), ("Inner Unique", Value::Bool(false))]
-    };
-    for (prefix, kind) in [("Nested Loop", "Nested Loop"), ("Hash", "Hash Join")] {
-        if let Some(rest) = title.strip_prefix(prefix)
-            && (title == "Nested Loop" || rest.ends_with(" Join"))
-        {
-            return (kind, join(rest.trim_end_matches(" Join").trim()));
+}
+
+/// Quotes a string for JSON and YAML.
+fn quoted(text: &str) -> String {
+    let mut out = String::from('"');
+    for character in text.chars() {
+        match character {
+            '"' | '\\' => out.extend(['\\', character]),
+            '\0'..' ' => out.push_str(&format!("\\u{:04x}", u32::from(character))),
+            _ => out.push(character),
         }
     }
-    let (stage, whole) = match title.split_once(' ') {
-        Some((stage @ ("Partial" | "Finalize"), whole)) => (Some(stage), whole),
-        _ => (None, title),
-    };
-    let strategy = match whole {
-        "Aggregate" => "Plain",
-        "HashAggregate" => "Hashed",
-        "GroupAggregate" => "Sorted",
-        _ => return (title, Vec::new()),
-    };
-    let stage = stage.map(|stage| ("Partial Mode", text(stage)));
-    ("Aggregate", std::iter::once(("Strategy", text(strategy))).chain(stage).collect())
+    out + "\""
 }
 
 fn scalar(value: &Value, quote: bool) -> Option<String> {
     Some(match value {
-        Value::Text(text) if quote => format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\"")),
+        Value::Text(text) if quote => quoted(text),
         Value::Text(text) => text.clone(),
         Value::Integer(value) => value.to_string(),
         Value::Decimal(value) => format!("{value:.2}"),
@@ -245,7 +251,7 @@ fn yaml(value: &Value, depth: usize, out: &mut String) {
                 yaml(item, depth + 1, out);
             }
         }
-        value => out.push_str(&scalar(value, true).unwrap_or_default()),
+        value => out.push_str(&(scalar(value, true).unwrap_or_default() + "\n")),
     }
 }
 
@@ -258,7 +264,9 @@ fn xml(name: &str, value: &Value, depth: usize, out: &mut String) {
     out.push_str(&format!("{indent}<{tag}>\n"));
     match value {
         Value::Object(properties) => properties.iter().for_each(|(name, value)| xml(name, value, depth + 1, out)),
-        Value::List(items) => items.iter().for_each(|item| xml("Plan", item, depth + 1, out)),
+        Value::List(items) => {
+            items.iter().for_each(|item| xml(if name == "Plans" { "Plan" } else { "Item" }, item, depth + 1, out))
+        }
         _ => {}
     }
     out.push_str(&format!("{indent}</{tag}>\n"));
@@ -267,63 +275,40 @@ fn xml(name: &str, value: &Value, depth: usize, out: &mut String) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::explain::estimate::{self, EstimateInputs};
 
-    fn lines() -> Vec<String> {
-        [
-            "Sort",
-            "  ->  Hash Left Join",
-            "        ->  Index Scan using t_a on t x",
-            "              Index Cond: (a = 1)",
-            "        ->  Seq Scan on u",
-            "Executor: analytics",
-        ]
-        .map(str::to_owned)
-        .to_vec()
-    }
-
-    fn estimates() -> Estimates {
-        estimate::estimates(&lines(), &EstimateInputs::default())
+    fn formatted(format: ExplainFormat, costs: bool) -> String {
+        let scan = ScanNode { indexes: vec!["t_a".to_owned()], ..ScanNode::new("Index Scan", "t") };
+        let subplan = PlanNode { role: Some(SubplanRole::SubPlan(1)), ..PlanNode::new("Result") };
+        let root = PlanNode {
+            estimate: Some(Estimate { rows: 7.0, startup: 0.0, total: 20.0 }),
+            actual: Some(Measurement { loops: 1, rows: 3, first_ms: 1.0, total_ms: 1.5 }),
+            children: vec![PlanNode::new(NodeKind::Scan(scan)), PlanNode::new("Hash"), subplan],
+            ..PlanNode::new(NodeKind::Join(JoinMethod::Hash, Some("Left")))
+        };
+        Report { tree: PlanTree::new(root, "short"), details: Vec::new(), costs, times: None }.format(format).concat()
     }
 
     #[test]
     fn json_has_the_keys_that_programs_read() {
-        let actual = Actual { loops: 1, rows: 3, first_ms: 1.0, total_ms: 1.5 };
-        let measured = Measured { nodes: vec![(0, actual)], millis: 1.5 };
-        let text = format_plan(&lines(), ExplainFormat::Json, Some(&estimates()), Some(&measured));
-        assert!(text.starts_with("[\n  {\n    \"Plan\": {\n      \"Node Type\": \"Sort\","), "{text}");
+        let text = formatted(ExplainFormat::Json, true);
+        assert!(text.starts_with("[\n  {\n    \"Plan\": {\n      \"Node Type\": \"Hash Join\","), "{text}");
         for key in [
-            "\"Total Cost\":",
-            "\"Plan Rows\":",
+            "\"Total Cost\": 2.00",
+            "\"Plan Rows\": 7",
             "\"Actual Rows\": 3",
             "\"Join Type\": \"Left\"",
             "\"Index Name\": \"t_a\"",
+            "\"Subplan Name\": \"SubPlan 1\"",
         ] {
             assert!(text.contains(key), "{key} is missing in {text}");
         }
     }
 
     #[test]
-    fn a_subplan_is_a_child_of_the_node_that_evaluates_it() {
-        let lines = [
-            "Hash Join",
-            "  ->  Seq Scan on t",
-            "  ->  Hash",
-            "        ->  Seq Scan on u",
-            "  SubPlan 1",
-            "    ->  Result",
-        ];
-        let roots = tree(&lines.map(str::to_owned));
-        let children: Vec<_> =
-            roots[0].children.iter().map(|child| (parse_title(&child.title).0, child.subplan.as_deref())).collect();
-        assert_eq!(children, [("Seq Scan", None), ("Hash", None), ("Result", Some("SubPlan 1"))]);
-    }
-
-    #[test]
     fn xml_and_yaml_have_the_same_properties() {
-        let text = format_plan(&lines(), ExplainFormat::Xml, None, None);
+        let text = formatted(ExplainFormat::Xml, false);
         assert!(text.contains("<Node-Type>Hash Join</Node-Type>") && !text.contains("Total-Cost"), "{text}");
-        let text = format_plan(&lines(), ExplainFormat::Yaml, Some(&estimates()), None);
-        assert!(text.starts_with("- Plan: \n    Node Type: \"Sort\"\n"), "{text}");
+        let text = formatted(ExplainFormat::Yaml, true);
+        assert!(text.starts_with("- Plan: \n    Node Type: \"Hash Join\"\n"), "{text}");
     }
 }

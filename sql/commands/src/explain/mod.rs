@@ -1,19 +1,16 @@
-//! EXPLAIN. Shows the executor, the indexes and the row estimates. ANALYZE adds actual rows and time, per operator for
-//! analytical queries.
+//! EXPLAIN. Shows the executor, the indexes and the row estimates. ANALYZE adds actual rows and time.
 
 pub(crate) mod estimate;
 pub(crate) mod format;
-pub(crate) mod tree;
 
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
-use cairn_sql_analytics::{Actual, Measured as Operators};
+use cairn_sql_binder::plan_tree::{Measurement, PlanNode, PlanTree, Property};
 use cairn_sql_binder::remote::explained_text;
-use cairn_sql_binder::tree::{Body, Expr, InsertSource, OutputColumn, Query, Statement};
-use cairn_sql_binder::utility::{ExplainFormat, Utility};
-use cairn_sql_catalog::schema::Table;
+use cairn_sql_binder::tree::{OutputColumn, Statement};
+use cairn_sql_binder::utility::Utility;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Formats, NullClient};
 use cairn_sql_exec::client_ref::ClientRef;
@@ -25,11 +22,20 @@ use cairn_sql_exec::execute::stages;
 use cairn_sql_exec::execute::statements::{Completed, ResultOptions};
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_exec::plan::variants;
 use cairn_sql_exec::transaction::locks;
+use cairn_sql_short::ShortPlan;
 use cairn_sql_types::{Datum, SqlError};
 
-use crate::explain::estimate::{Estimate, EstimateInputs, Estimates, TableEstimate, estimates, width};
-use crate::explain::format::{Measured, format_plan};
+use crate::explain::format::Report;
+
+/// The plan of the explained statement.
+enum Plan {
+    Short(Rc<ShortPlan>),
+    Analytics(Box<PlanTree>),
+    /// The lines that describe where a distributed statement runs.
+    Distributed(Vec<String>),
+}
 
 /// Executes EXPLAIN and sends the plan to the client.
 pub async fn run_explain(
@@ -45,65 +51,71 @@ pub async fn run_explain(
     let prepared = locks::lock_statement_tables(backend, prepared.clone(), deadline).await?;
     backend.remote.begin_distributed_read(backend, &prepared, options.alone, deadline).await?;
     let Some(Statement::Utility(utility)) = prepared.statement() else { unreachable!("called for EXPLAIN") };
-    let Utility::Explain { analyze, format, costs, statement, .. } = &**utility else {
+    let Utility::Explain { analyze, verbose, format, costs, statement } = &**utility else {
         unreachable!("called for EXPLAIN")
     };
     if *analyze && prepared.tables().iter().any(|used| used.write || used.locked) {
         backend.check_tables_writable(command_name(statement), prepared.tables())?;
     }
     let mut inner = explained_statement(&prepared, statement)?;
-    let operators = Arc::<Operators>::default();
-    inner.measured = analyze.then(|| operators.clone());
-    let inner = Rc::new(inner);
+    inner.measured = analyze.then(Arc::default);
+    let (inner, began) = (Rc::new(inner), Instant::now());
     let is_remote = backend.accesses_remote_tables(&inner) && !matches!(**statement, Statement::Ddl(_));
-    let mut lines = match is_remote {
-        true => backend.remote.explain_distributed(backend, &inner, params, deadline).await?,
-        false => plan_lines(backend, &inner, deadline).await?,
+    let plan = match is_remote {
+        true => Plan::Distributed(backend.remote.explain_distributed(backend, &inner, params, deadline).await?),
+        false => local_plan(backend, &inner, params, deadline).await?,
     };
-    let mut measured = None;
-    if *analyze {
-        let began = Instant::now();
-        let rows = match is_remote || modify::fires_triggers(backend, &inner) {
-            true => run_discarding_output(backend, inner.clone(), params).await?,
-            false => run_explained(backend, &inner, params, deadline).await?,
-        };
-        let millis = began.elapsed().as_secs_f64() * 1e3;
-        let ran = operators.lines();
-        let nodes = match ran.is_empty() {
-            true => vec![(0, Actual { loops: 1, rows, first_ms: millis, total_ms: millis })],
-            false => ran.iter().enumerate().filter_map(|(line, ran)| Some((line, ran.actual?))).collect(),
-        };
-        if !ran.is_empty() {
-            lines = ran.into_iter().map(|line| line.text).collect();
+    let planning = began.elapsed().as_secs_f64() * 1e3;
+    let count = match *analyze {
+        false => None,
+        true if is_remote || modify::fires_triggers(backend, &inner) => {
+            Some(run_discarding_output(backend, inner.clone(), params).await?)
         }
-        measured = Some(Measured { nodes, millis });
-    }
+        true => Some(run_explained(backend, &inner, params, deadline).await?),
+    };
+    let millis = began.elapsed().as_secs_f64() * 1e3 - planning;
+    let (mut tree, details) = describe(plan, &inner, *verbose);
+    let totals = count.map(|rows| Measurement { loops: 1, rows, first_ms: millis, total_ms: millis });
+    tree.root.actual = tree.root.actual.or(totals);
     // Distributed plans have no estimates.
-    let estimates = (*costs && !is_remote).then(|| estimates(&lines, &estimate_inputs(backend, &inner, params)));
-    match format {
-        ExplainFormat::Text => annotate(&mut lines, estimates.as_ref(), measured),
-        format => lines = vec![format_plan(&lines, *format, estimates.as_ref(), measured.as_ref())],
+    if *costs && !is_remote {
+        add_estimates(&mut tree.root, backend, &inner, params);
     }
+    resolve_type_names(&mut tree.root, backend);
+    let lines = Report { tree, details, costs: *costs, times: analyze.then_some((planning, millis)) }.format(*format);
     let rows: Vec<Vec<Datum>> = lines.iter().map(|line| vec![Datum::text(backend.with_type_names(line))]).collect();
     let columns: Vec<OutputColumn> = prepared.columns().unwrap_or(&[]).to_vec();
     sinks::send_utility_rows(backend, &columns, &rows, options, client)?;
     Ok(Completed::tag("EXPLAIN"))
 }
 
-/// Appends PostgreSQL's cost and actual figures to each operator, and the execution time at the end.
-fn annotate(lines: &mut Vec<String>, estimates: Option<&Estimates>, measured: Option<Measured>) {
-    for (number, Estimate { startup, total, rows, width }) in estimates.into_iter().flatten() {
-        lines[*number].push_str(&format!("  (cost={startup:.2}..{total:.2} rows={rows:.0} width={width})"));
-    }
-    if let Some(Measured { nodes, millis }) = measured {
-        let space = if estimates.is_some() { " " } else { "  " };
-        for (line, Actual { loops, rows, first_ms, total_ms }) in nodes {
-            lines[line].push_str(&match loops {
-                0 => format!("{space}(never executed)"),
-                _ => format!("{space}(actual time={first_ms:.3}..{total_ms:.3} rows={rows} loops={loops})"),
-            });
+/// Returns the tree of a plan, or of the analytical query that has run instead, and any further lines.
+fn describe(plan: Plan, prepared: &Prepared, verbose: bool) -> (PlanTree, Vec<String>) {
+    match (prepared.measured.as_ref().and_then(|measured| measured.tree()), plan) {
+        (Some(measured), _) => (measured, Vec::new()),
+        (None, Plan::Short(plan)) => (plan.tree(verbose), Vec::new()),
+        (None, Plan::Analytics(tree)) => (*tree, Vec::new()),
+        (None, Plan::Distributed(lines)) => {
+            let mut lines = lines.into_iter();
+            let root = PlanNode::new(lines.next().unwrap_or_else(|| "Result".to_owned()));
+            (PlanTree { root, summary: Vec::new() }, lines.collect())
         }
-        lines.push(format!("Execution Time: {millis:.3} ms"));
+    }
+}
+
+/// Replaces the references to user-defined objects with their names, before a format quotes them.
+fn resolve_type_names(node: &mut PlanNode, backend: &Backend) {
+    for (_, property) in &mut node.properties {
+        let texts = match property {
+            Property::Text(text) => std::slice::from_mut(text),
+            Property::List(texts) => texts.as_mut_slice(),
+        };
+        for text in texts {
+            *text = backend.with_type_names(text).into_owned();
+        }
+    }
+    for child in &mut node.children {
+        resolve_type_names(child, backend);
     }
 }
 
@@ -130,73 +142,49 @@ async fn run_discarding_output(
     Ok(tag.parts().1.unwrap_or(0))
 }
 
-/// Collects the inputs of the estimates.
-fn estimate_inputs(backend: &Backend, prepared: &Prepared, params: &[Datum]) -> EstimateInputs {
-    let catalog = backend.catalog();
-    let rows = |table: &Table| {
-        let engine = backend.core.engines.get(table.space.engine());
-        engine.map_or(0, |engine| engine.stats(Some(table.space)).rows)
+/// Completes the estimates, and gives the root the rows and the width of the statement's result.
+fn add_estimates(root: &mut PlanNode, backend: &Backend, prepared: &Prepared, params: &[Datum]) {
+    estimate::complete(root, backend);
+    let short = || variants::plan_for(backend, prepared, Some(params), false).ok()?.tree(false).root.estimate;
+    let rows = match prepared.columns() {
+        Some(_) => short().map(|result| result.rows.round().max(1.0)),
+        None => Some(0.0),
     };
-    let tables = prepared.tables().iter().filter_map(|used| catalog.table(used.table));
-    let number = |expr: &Expr| match expr {
-        Expr::Const(Datum::Int8(rows), _) => Some(*rows as f64),
-        Expr::Param(number, _) => match params.get(*number) {
-            Some(Datum::Int8(rows)) => Some(*rows as f64),
-            _ => None,
-        },
-        _ => None,
-    };
-    let of_query = |query: &Query| {
-        let values = match &query.body {
-            Body::Values(rows) => Some(rows.len() as f64),
-            _ => None,
-        };
-        (query.limit.as_ref().and_then(number), values)
-    };
-    let (limit, values) = match prepared.statement() {
-        Some(Statement::Query(query)) => of_query(query),
-        Some(Statement::Insert(insert)) => match &insert.source {
-            InsertSource::Query(query) => of_query(query),
-            InsertSource::Values(rows) => (None, Some(rows.len() as f64)),
-        },
-        _ => (None, None),
-    };
-    EstimateInputs {
-        tables: tables.map(|table| TableEstimate::new(table, rows(table))).collect(),
-        limit,
-        values,
-        width: prepared.columns().map(|columns| width(columns.iter().map(|column| column.ty))),
+    if let (Some(estimate), Some(rows)) = (&mut root.estimate, rows) {
+        estimate.rows = rows;
     }
+    root.width = estimate::width(prepared.columns().unwrap_or(&[]).iter().map(|column| column.ty));
 }
 
-async fn plan_lines(
+async fn local_plan(
     backend: &mut Backend,
     prepared: &Prepared,
+    params: &[Datum],
     deadline: Option<Instant>,
-) -> Result<Vec<String>, Failure> {
+) -> Result<Plan, Failure> {
     match prepared.statement() {
-        Some(Statement::Query(_)) => match select::choose_executor(backend, prepared)? {
-            Route::Short(plan) => Ok(plan.explain()),
-            Route::Analytics => analytics_lines(backend, prepared, deadline).await,
+        Some(Statement::Query(_)) => match select::choose_executor_for(backend, prepared, Some(params))? {
+            Route::Short(plan) => Ok(Plan::Short(plan)),
+            Route::Analytics => analytics_plan(backend, prepared, deadline).await,
         },
         Some(Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::Merge(_)) => {
-            Ok(modify::choose_write_plan(backend, prepared)?.0.explain())
+            Ok(Plan::Short(modify::choose_write_plan_for(backend, prepared, Some(params))?.0))
         }
         _ => Err(SqlError::unsupported("EXPLAIN of this statement").into()),
     }
 }
 
-async fn analytics_lines(
+async fn analytics_plan(
     backend: &mut Backend,
     prepared: &Prepared,
     deadline: Option<Instant>,
-) -> Result<Vec<String>, Failure> {
+) -> Result<Plan, Failure> {
     let query = prepared.query().ok_or_else(|| SqlError::internal("no query to explain"))?;
     let core = backend.core.clone();
-    let planning = core.analytics.prepare(std::sync::Arc::new(query.clone()), prepared.params().to_vec());
+    let planning = core.analytics.prepare(Arc::new(query.clone()), prepared.params().to_vec());
     match backend.interruptible(deadline, planning).await? {
-        Ok(planned) => Ok(core.analytics.explain(&planned)),
-        Err(refusal) => Ok(select::fallback_plan(backend, prepared, refusal)?.explain()),
+        Ok(planned) => Ok(Plan::Analytics(Box::new(planned.tree()))),
+        Err(refusal) => Ok(Plan::Short(select::fallback_plan(backend, prepared, refusal)?)),
     }
 }
 
@@ -213,6 +201,6 @@ async fn run_explained(
     if prepared.query().is_some() {
         return Ok(select::collect_query(backend, prepared, params, deadline).await?.rows.len() as u64);
     }
-    let (plan, _) = modify::choose_write_plan(backend, prepared)?;
+    let (plan, _) = modify::choose_write_plan_for(backend, prepared, Some(params))?;
     Ok(modify::collect_write(backend, &plan, prepared, params, None, deadline).await?.count)
 }

@@ -19,7 +19,7 @@ use crate::client::Client;
 use crate::execute::modify::{self, InputRows};
 use crate::execute::sinks::{ClientOutput, CollectSink};
 use crate::execute::suspended::PendingRows;
-use crate::execute::{nested_calls, offload, routing, select};
+use crate::execute::{nested_calls, offload, remote_routines, routing, select};
 use crate::failure::Failure;
 use crate::functions::set_config;
 use crate::plan::prepared::Prepared;
@@ -41,9 +41,6 @@ const READER_TIME_MAX: Duration = Duration::from_millis(5);
 
 /// The memory for buffered rows of a statement that cannot move to the analytics executor.
 const CORE_ONLY_BYTES_MAX: usize = 2 << 30;
-
-/// The number of fetches after which a query moves to the analytics executor, which reads ahead.
-const FETCHES_MAX: u32 = 16;
 
 /// The number of times that a statement restarts because one of its nested statements had a conflict.
 const CONFLICT_RESTARTS_MAX: u32 = 64;
@@ -68,6 +65,8 @@ struct Progress {
     last_yield: Instant,
     fetches: u32,
     conflicts: u32,
+    /// Whether the write has made a remote request, which a restart cannot undo.
+    has_remote_effects: bool,
     /// The session's state before the first nested statement.
     before_nested: Option<SessionMark>,
     /// The settings before the first `set_config` call.
@@ -216,6 +215,7 @@ impl Run<'_> {
             last_yield: backend.core.instant(),
             fetches: 0,
             conflicts: 0,
+            has_remote_effects: false,
             before_nested: None,
             settings_before: None,
         });
@@ -231,6 +231,9 @@ impl Run<'_> {
         };
         if matches!(next, Next::Resume) {
             return Ok(true);
+        }
+        if progress.has_remote_effects {
+            return Err(nested_calls::replay_diverged_error().into());
         }
         if let Some(mark) = progress.before_nested.take() {
             mark.restore(backend)?;
@@ -266,7 +269,9 @@ impl Run<'_> {
         let request = backend.statement.scratch.execution.as_mut().and_then(|execution| execution.take_request());
         match stop {
             Stop::Aside if may_leave && request.is_none() => return Ok(Next::Escalate),
-            Stop::Fetch(_) if may_leave && progress.fetches > FETCHES_MAX => return Ok(Next::Escalate),
+            Stop::Fetch(_) if may_leave && progress.fetches > routing::fetches_max(self.plan) => {
+                return Ok(Next::Escalate);
+            }
             Stop::Aside if can_resume => match self.serve(backend, request, progress).await {
                 Err(Failure::Sql(error)) if is_conflict(&error) && progress.can_restart(backend) => {
                     progress.conflicts += 1;
@@ -304,12 +309,19 @@ impl Run<'_> {
             Some(Request::Rows(query)) => {
                 Answer::Rows(select::collect_external(backend, &query, prepared, params, deadline).await?)
             }
+            Some(Request::Remote(request)) => {
+                progress.has_remote_effects = true;
+                let rows = nested_calls::serve_remote_request(backend, *self, request).await?;
+                let Some(rows) = rows else { return Ok(()) };
+                Answer::Rows(rows)
+            }
             None if !backend.offloaded.calls.has_pending() => {
                 backend.offloaded.discard_unused();
                 return Ok(offload::run_offloaded_call(backend, deadline).await?);
             }
             request => {
                 let before = progress.before_nested.get_or_insert_with(|| SessionMark::of(backend));
+                let watch = remote_routines::watch_written_table(backend);
                 let answer = match request {
                     Some(Request::Triggers(event)) => {
                         let outer = nested_calls::suspend_execution(backend, false)?;
@@ -327,6 +339,7 @@ impl Run<'_> {
                     None => nested_calls::answer_pending_call(backend, deadline).await.map(|()| None)?,
                 };
                 check_tables_unchanged(plan, &before.catalog, &backend.catalog())?;
+                watch.map_or(Ok(()), |watch| watch.report_to_write(backend))?;
                 let Some(answer) = answer else { return Ok(()) };
                 answer
             }
@@ -364,6 +377,9 @@ fn charge_buffers(
 
 impl Progress {
     fn can_restart(&self, backend: &Backend) -> bool {
+        if self.has_remote_effects {
+            return false;
+        }
         if self.before_nested.is_none() {
             return backend.state.active_ref().is_some_and(|active| active.txn.has_missed_commit());
         }

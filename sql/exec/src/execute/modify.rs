@@ -26,8 +26,8 @@ use crate::execute::statements::{Completed, ResultOptions};
 use crate::execute::suspended::{self, PendingRows};
 use crate::execute::{routing, select};
 use crate::failure::Failure;
-use crate::plan::prepare;
 use crate::plan::prepared::Prepared;
+use crate::plan::{prepare, variants};
 use crate::settings::Executor;
 use crate::tag::Tag;
 
@@ -52,7 +52,7 @@ pub async fn run_write(
     if backend.statement.frame.inherited_view.take().is_some() {
         backend.statement.scratch.view = None;
     }
-    let (mut plan, mut can_escalate) = choose_write_plan(backend, &prepared)?;
+    let (mut plan, mut can_escalate) = choose_write_plan_for(backend, &prepared, Some(params))?;
     options.describe_to(&prepared, client);
     let mut output = ClientOutput::new(prepared.columns().unwrap_or(&[]), options, false, client);
     let done = loop {
@@ -76,7 +76,19 @@ pub async fn run_write(
 /// Decides who finds the rows of a write. Also returns whether the analytics executor can still take that over.
 #[inline]
 pub fn choose_write_plan(backend: &Backend, prepared: &Prepared) -> Result<(Rc<ShortPlan>, bool), SqlError> {
-    let plan = prepare::write_plan(backend, prepared, false)?;
+    choose_write_plan_for(backend, prepared, None)
+}
+
+/// Like [`choose_write_plan`], for an execution with these parameter values.
+#[doc(hidden)]
+#[inline]
+pub fn choose_write_plan_for(
+    backend: &Backend,
+    prepared: &Prepared,
+    params: Option<&[Datum]>,
+) -> Result<(Rc<ShortPlan>, bool), SqlError> {
+    let plan = variants::plan_for(backend, prepared, params, false)
+        .or_else(|_| prepare::write_plan(backend, prepared, false))?;
     if !plan.can_split() || plan.row_query().is_some() {
         return Ok((plan, false));
     }

@@ -24,7 +24,7 @@ use crate::backend::Backend;
 use crate::client::Client;
 use crate::execute::driver::{Run, check_tables_unchanged};
 use crate::execute::modify::InputRows;
-use crate::execute::routing::{Route, choose_executor, needs_core};
+use crate::execute::routing::{Route, choose_executor_for, needs_core};
 use crate::execute::sinks::CollectSink;
 use crate::execute::stages::statement_fragment;
 use crate::execute::suspended::{self, PendingRows, RowSource, SnapshotPin, SuspendedQuery};
@@ -143,11 +143,11 @@ fn is_locked(item: &FromItem, query: &Query) -> bool {
 }
 
 /// Chooses the executor for a query that may stop early. If its rows have effects, it starts on the core whatever its size.
-pub(crate) fn choose_route(backend: &mut Backend, prepared: &Prepared) -> Result<Route, SqlError> {
+pub(crate) fn choose_route(backend: &Backend, prepared: &Prepared, params: &[Datum]) -> Result<Route, SqlError> {
     let stops_early = |query: &Query| {
         !matches!(&query.body, Body::Select(select) if select.grouping.is_some()) && has_effects(prepared, query)
     };
-    Ok(match choose_executor(backend, prepared)? {
+    Ok(match choose_executor_for(backend, prepared, Some(params))? {
         Route::Analytics if prepared.query().is_some_and(stops_early) => {
             prepare::short_plan(backend, prepared, false).map_or(Route::Analytics, Route::Short)
         }

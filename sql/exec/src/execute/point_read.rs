@@ -14,8 +14,8 @@ use crate::core::reader;
 use crate::execute::routing::needs_core;
 use crate::execute::sinks::ClientOutput;
 use crate::execute::statements::{Completed, ResultOptions, is_plain_read};
-use crate::plan::prepare;
 use crate::plan::prepared::Prepared;
+use crate::plan::variants;
 use crate::quota;
 use crate::settings::Executor;
 use crate::transaction::state::isolation_of;
@@ -34,7 +34,7 @@ pub fn run_point_read(
     options: ResultOptions<'_>,
     client: &mut impl Client,
 ) -> Option<Completed> {
-    let plan = point_read_plan(backend, prepared)?;
+    let plan = point_read_plan(backend, prepared, params)?;
     let mut txn = begin_point_read(backend)?;
     backend.statement.scratch.discard_progress();
     backend.statement.scratch.view = None;
@@ -68,12 +68,11 @@ pub fn run_point_read(
     }
     prepared.point_read_backoff.succeed();
     backend.statistics.count_transaction(true);
-    backend.consecutive_reads += 1;
     Some(Completed::rows("SELECT", output.sent))
 }
 
 /// Returns the plan if the statement qualifies for the fast path.
-fn point_read_plan(backend: &Backend, prepared: &Prepared) -> Option<Rc<ShortPlan>> {
+fn point_read_plan(backend: &Backend, prepared: &Prepared, params: &[Datum]) -> Option<Rc<ShortPlan>> {
     if !is_plain_read(prepared) {
         return None;
     }
@@ -86,7 +85,7 @@ fn point_read_plan(backend: &Backend, prepared: &Prepared) -> Option<Rc<ShortPla
         && backend.settings.decoded().executor == Executor::Auto
         && (!backend.core.is_reader() || reader::check_runs_on_reader(backend, prepared).is_ok());
     match is_cheap && is_simple && is_local && prepared.catalog_version == backend.catalog_version() {
-        true => prepare::short_plan(backend, prepared, false)
+        true => variants::plan_for(backend, prepared, Some(params), false)
             .ok()
             .filter(|plan| !needs_core(prepared, plan) && plan.estimated_micros() <= MICROS_MAX),
         false => None,

@@ -7,11 +7,11 @@
 use std::rc::Rc;
 
 use cairn_sql_short::ShortPlan;
-use cairn_sql_types::{SqlError, SqlState};
+use cairn_sql_types::{Datum, SqlError, SqlState};
 
 use crate::backend::Backend;
-use crate::plan::prepare;
 use crate::plan::prepared::Prepared;
+use crate::plan::{prepare, variants};
 use crate::settings::Executor;
 
 /// The time of the analytics executor in microseconds: to start, for each row of the tables, and the most that the core
@@ -22,6 +22,10 @@ const ANALYTICS_MAX: f64 = 40_000.0;
 
 /// The microseconds of one unit of work on the core.
 const UNIT: f64 = 0.12;
+
+/// The microseconds of one fetch from the disk, and the fetches that a query may always make on the core.
+const FETCH: f64 = 200.0;
+const FETCHES_MIN: u32 = 16;
 
 /// The least budget of a statement that is expected to finish on the core.
 const BUDGET_MIN: u64 = 20_000;
@@ -39,6 +43,16 @@ pub enum Route {
 
 /// Chooses the executor for a query.
 pub fn choose_executor(backend: &mut Backend, prepared: &Prepared) -> Result<Route, SqlError> {
+    choose_executor_for(backend, prepared, None)
+}
+
+/// Chooses the executor and the plan for an execution with these parameter values.
+#[doc(hidden)]
+pub fn choose_executor_for(
+    backend: &Backend,
+    prepared: &Prepared,
+    params: Option<&[Datum]>,
+) -> Result<Route, SqlError> {
     let executor = backend.settings.decoded().executor;
     let locking = prepared.query().is_some_and(|query| !query.locking.is_empty());
     if executor == Executor::Analytics && !(prepared.locks() || prepared.has_side_effects()) {
@@ -46,7 +60,7 @@ pub fn choose_executor(backend: &mut Backend, prepared: &Prepared) -> Result<Rou
     }
     // A fragment may contain the rows of remote tables, which the analytics executor reads best.
     let forced = executor == Executor::Short && !prepared.is_fragment || locking;
-    match prepare::short_plan(backend, prepared, forced) {
+    match variants::plan_for(backend, prepared, params, forced) {
         Ok(plan) if forced || needs_core(prepared, &plan) || tries_core(prepared, &plan) => Ok(Route::Short(plan)),
         Err(reason) if forced => {
             let what = if locking { "FOR UPDATE/SHARE in this query" } else { "this query on the short executor" };
@@ -90,7 +104,12 @@ pub(crate) fn budget(plan: &ShortPlan) -> u64 {
     }
 }
 
+/// Returns the number of fetches after which a query moves to the analytics executor, which reads ahead.
+pub(crate) fn fetches_max(plan: &ShortPlan) -> u32 {
+    FETCHES_MIN.max((analytics_micros(plan) / FETCH) as u32)
+}
+
 fn analytics_micros(plan: &ShortPlan) -> f64 {
     let rows: u64 = plan.statistics().iter().map(|(_, statistics)| statistics.row_count()).sum();
-    (ANALYTICS_START + ANALYTICS_ROW * rows as f64).min(ANALYTICS_MAX)
+    (ANALYTICS_START + ANALYTICS_ROW * rows as f64).min(ANALYTICS_MAX) + plan.analytics_surcharge()
 }

@@ -19,6 +19,8 @@ use crate::core::activity;
 use crate::execute::driver::Run;
 use crate::execute::modify::InputRows;
 use crate::execute::on_demand::{self, Demand};
+#[doc(hidden)]
+pub use crate::execute::routing::choose_executor_for;
 pub use crate::execute::routing::{Route, choose_executor, fallback_plan, needs_core};
 use crate::execute::sinks::{ClientOutput, CollectSink};
 use crate::execute::stages::statement_fragment;
@@ -55,8 +57,8 @@ pub async fn run_query(
     }
     let demand = on_demand::replace_demand(backend, None);
     let route = match demand {
-        None => choose_executor(backend, &prepared)?,
-        Some(_) => on_demand::choose_route(backend, &prepared)?,
+        None => choose_executor_for(backend, &prepared, Some(params))?,
+        Some(_) => on_demand::choose_route(backend, &prepared, params)?,
     };
     if let (Route::Short(plan), Some(Demand::Batch(rows))) = (&route, demand)
         && !plan.is_single_row()
@@ -145,7 +147,7 @@ pub(crate) async fn collect_on_core(
     params: &[Datum],
     deadline: Option<Instant>,
 ) -> Result<Option<PendingRows>, Failure> {
-    let Route::Short(plan) = choose_executor(backend, prepared)? else { return Ok(None) };
+    let Route::Short(plan) = choose_executor_for(backend, prepared, Some(params))? else { return Ok(None) };
     let run = Run { plan: &plan, prepared, params, deadline, can_escalate: !needs_core(prepared, &plan) };
     Ok(run.collect(backend, InputRows::default()).await?.map(|(_, pending)| pending))
 }

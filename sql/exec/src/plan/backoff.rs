@@ -32,6 +32,12 @@ impl Backoff {
         }
     }
 
+    /// Ends the countdown and the series of failures.
+    pub(crate) fn reset(&self) {
+        self.left.set(0);
+        self.failures.set(0);
+    }
+
     /// Ends a series of failures.
     #[inline]
     pub(crate) fn succeed(&self) {

@@ -7,6 +7,9 @@ pub mod portable;
 pub mod prepare;
 pub mod prepared;
 pub mod revalidate;
+mod sampler;
 #[doc(hidden)]
 pub mod source;
 pub mod statistics;
+#[doc(hidden)]
+pub mod variants;

@@ -12,15 +12,16 @@ use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::role::Identity;
 use cairn_sql_catalog::schema::{Table, View, ViewSource};
 use cairn_sql_parser::{Parameter, Parameterized, ParsedStatement, parameterize, parse, with_escapes};
-use cairn_sql_short::{NotShort, PlanOptions, ShortPlan, Statistics};
+use cairn_sql_short::{NotShort, PlanOptions, ShortPlan};
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
 
 use crate::auth::current_role::{self, SessionIdentity, current_user};
 use crate::backend::Backend;
 use crate::plan::cache::{PlanKey, roles_stamp};
-use crate::plan::prepared::{CachedPlan, Prepared, must_run_on_core};
+use crate::plan::prepared::Prepared;
 use crate::plan::revalidate::params_of;
+use crate::plan::variants;
 use crate::time_travel::StatementHistory;
 use crate::transaction::handover::Mobility;
 use crate::transaction::{in_doubt, temp_objects};
@@ -227,22 +228,7 @@ impl Backend {
 
 /// Returns the statement's plan for the short executor. With `forced`, the plan may ask for the rows of system relations.
 pub fn short_plan(backend: &Backend, prepared: &Prepared, forced: bool) -> Result<Rc<ShortPlan>, NotShort> {
-    let is_current = |cached: &&CachedPlan| match &cached.plan {
-        Ok(plan) => {
-            !cached.follows_statistics
-                || plan.statistics().iter().all(|(table, used)| Arc::ptr_eq(used, &backend.of(table)))
-        }
-        Err(_) => cached.is_forced || !forced,
-    };
-    if let Some(cached) = prepared.short.borrow().as_ref().filter(is_current) {
-        return cached.plan.clone();
-    }
-    let bound = prepared.bound.as_ref().ok_or(NotShort("empty statement"))?;
-    let options = PlanOptions { force: forced || must_run_on_core(bound), ..PlanOptions::default() };
-    let plan = cairn_sql_short::plan_with(&bound.statement, &backend.catalog(), options, backend).map(Rc::new);
-    prepared.external.take();
-    prepared.short.replace(Some(CachedPlan { plan: plan.clone(), is_forced: options.force, follows_statistics: true }));
-    plan
+    variants::plan_for(backend, prepared, None, forced)
 }
 
 /// Returns the plan of a write. If `escalated` is set, the analytics executor finds its rows.

@@ -95,6 +95,8 @@ pub struct Prepared {
 pub(crate) struct CachedPlan {
     /// The plan, or why there is none.
     pub(crate) plan: Result<Rc<ShortPlan>, NotShort>,
+    /// The plans for other parameter values, the most recently used first.
+    pub(crate) others: Vec<Rc<ShortPlan>>,
     /// Whether the planner was told that the statement must run on the core.
     pub(crate) is_forced: bool,
     /// Whether it is planned again when its statistics are outdated. A statement too large to plan on the core is not.
@@ -144,8 +146,12 @@ impl Prepared {
         short: Result<ShortPlan, NotShort>,
         catalog_version: u64,
     ) -> Self {
-        let short =
-            CachedPlan { plan: short.map(Rc::new), is_forced: must_run_on_core(&bound), follows_statistics: false };
+        let short = CachedPlan {
+            plan: short.map(Rc::new),
+            others: Vec::new(),
+            is_forced: must_run_on_core(&bound),
+            follows_statistics: false,
+        };
         Self { short: RefCell::new(Some(short)), ..Self::new(text, Some(bound), catalog_version) }
     }
 

@@ -1,81 +1,173 @@
-//! The core's cache of table statistics. A table is sampled again after ANALYZE, after a change of its indexes or
-//! columns, and when its row count has doubled or halved.
+//! The core's cache of table statistics.
+//!
+//! The statistics of a table are rebuilt, which invalidates its plans, after a change of its indexes or columns, when
+//! its row count has doubled or halved, and when it has a new sample. ANALYZE takes a sample at once. Otherwise a table
+//! that statements keep using is sampled in the background.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cairn_base::SpaceId;
+use cairn_sql_catalog::Oid;
+use cairn_sql_catalog::cumulative::RelationCounter;
 use cairn_sql_catalog::schema::Table;
-use cairn_sql_short::{Statistics, TableStatistics};
-use cairn_sql_types::SqlError;
+use cairn_sql_short::{SampleSlot, Statistics, TableStatistics};
+use cairn_sql_types::{SqlError, guard};
 use rustc_hash::FxHashMap;
 
 use crate::backend::Backend;
 use crate::execute::interrupts::wait_applied;
+use crate::execute::offload::run_on_pool;
+use crate::plan::sampler::{SampleJob, Sampler};
 
-/// The number of tables above which the cache is emptied, because it does not learn of dropped ones.
-const TABLES_MAX: usize = 8_192;
+/// The interval at which a table's sample is checked, and its row count if the engine is slow to compute it.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a row count is reused if its engine is slow to compute it.
-const COUNT_LIFETIME: Duration = Duration::from_secs(1);
+/// The least time between two automatic samples of a table. It bounds their share of the CPU.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(15);
+
+/// The rows from which a table gets its first sample without ANALYZE.
+const SAMPLED_ROWS_MIN: u64 = 2_000;
+
+/// The units of guarded work for each step of sampling.
+const STEP_UNITS: usize = 1 << 16;
 
 /// The statistics of the tables that statements have been planned for, by the space of their rows.
 #[derive(Default)]
-pub struct StatisticsCache(RefCell<FxHashMap<SpaceId, Sampled>>);
+pub struct StatisticsCache {
+    tables: RefCell<FxHashMap<SpaceId, CachedTable>>,
+    /// The number of entries that remained when those of dropped tables were last removed.
+    kept: Cell<usize>,
+    sampler: Sampler,
+}
 
-struct Sampled {
+struct CachedTable {
+    database: Oid,
+    table: Oid,
+    slot: Arc<SampleSlot>,
+    built: Option<Built>,
+    next_check: Instant,
+    next_sample: Instant,
+}
+
+/// Statistics, and what they were built from.
+struct Built {
     statistics: Arc<TableStatistics>,
     /// The table's number of columns, and its spaces.
     definition: (usize, Vec<SpaceId>),
-    /// When its row count was last compared with the sample's.
-    checked: Instant,
+    sample_version: u64,
 }
 
 impl StatisticsCache {
-    /// Discards all samples.
+    /// Discards the statistics of all tables.
     pub fn clear(&self) {
-        self.0.borrow_mut().clear();
+        self.tables.borrow_mut().clear();
+    }
+
+    /// Calls `work` with the entry of a table.
+    fn with_entry<T>(&self, backend: &Backend, table: &Table, work: impl FnOnce(&mut CachedTable) -> T) -> T {
+        let (core, tables) = (&backend.core, &mut *self.tables.borrow_mut());
+        if let Some(known) = tables.get_mut(&table.space).filter(|known| known.table == table.oid) {
+            return work(known);
+        }
+        if tables.len() > 2 * self.kept.get() + 16 {
+            let (own, databases) = (backend.catalog(), core.databases.borrow());
+            tables.retain(|space, known| {
+                let committed = databases.get(&known.database).map(|database| database.catalog());
+                committed
+                    .iter()
+                    .chain([&own])
+                    .any(|catalog| catalog.table(known.table).is_some_and(|now| now.space == *space))
+            });
+            self.kept.set(tables.len());
+        }
+        let (slot, now) = (core.cumulative.instance().register_sample(&core.engines, table), core.instant());
+        let (database, next_check) = (backend.database.oid, now + CHECK_INTERVAL);
+        let new = CachedTable { database, table: table.oid, slot, built: None, next_check, next_sample: now };
+        work(tables.entry(table.space).insert_entry(new).into_mut())
     }
 }
 
-/// Waits until the row counts of the engines include all commits, and discards the samples.
+impl CachedTable {
+    fn statistics(&mut self, backend: &Backend, table: &Arc<Table>) -> Arc<TableStatistics> {
+        let (core, now) = (&backend.core, backend.core.instant());
+        let is_due = now >= self.next_check;
+        let engine =
+            core.engines.get(table.space.engine()).filter(|engine| is_due || !engine.capabilities().slow_apply);
+        let rows = engine.map(|engine| engine.stats(Some(table.space)).rows);
+        if let (true, Some(rows)) = (is_due, rows) {
+            self.check_sample(backend, table, rows, now);
+        }
+        let sample_version = self.slot.version();
+        if let Some(built) = &self.built
+            && (built.sample_version, built.definition.0) == (sample_version, table.columns.len())
+            && built.definition.1.iter().copied().eq(table.spaces())
+            && !rows.is_some_and(|rows| built.statistics.is_outdated(rows))
+        {
+            return built.statistics.clone();
+        }
+        let at = core.with_shard(|shard| shard.newest());
+        let statistics =
+            Arc::new(TableStatistics::sample(table, &backend.catalog(), &core.engines, at).with_sample(&self.slot));
+        let definition = (table.columns.len(), table.spaces().collect());
+        self.built = Some(Built { statistics: statistics.clone(), definition, sample_version });
+        statistics
+    }
+
+    /// Asks for a new sample if the table needs one.
+    #[cold]
+    fn check_sample(&mut self, backend: &Backend, table: &Arc<Table>, rows: u64, now: Instant) {
+        self.next_check = now + CHECK_INTERVAL;
+        // A past query has an old definition of the table.
+        if now < self.next_sample || rows < SAMPLED_ROWS_MIN && self.slot.version() == 0 || backend.is_in_past() {
+            return;
+        }
+        let job = self.job(backend, table);
+        if self.slot.is_outdated(table, rows, job.changes) {
+            self.next_sample = now + SAMPLE_INTERVAL;
+            backend.core.statistics.sampler.submit(job, &backend.core.analytics);
+        }
+    }
+
+    fn job(&self, backend: &Backend, table: &Arc<Table>) -> SampleJob {
+        let counts = backend.core.cumulative.instance().relation_counts(self.database, table.oid);
+        let changes = [RelationCounter::Inserted, RelationCounter::Updated, RelationCounter::Deleted];
+        let changes = changes.into_iter().map(|counter| counts.get(counter).unsigned_abs()).sum();
+        let (catalog, engines) = (backend.catalog(), backend.core.engines.clone());
+        SampleJob { table: table.clone(), catalog, engines, slot: self.slot.clone(), changes }
+    }
+}
+
+/// Samples the committed rows of these tables and their partitions, or of all tables if there are none.
 #[doc(hidden)]
-pub async fn analyze(backend: &Backend, deadline: Option<Instant>) -> Result<(), SqlError> {
+pub async fn analyze(backend: &Backend, named: &[Arc<Table>], deadline: Option<Instant>) -> Result<(), SqlError> {
+    let catalog = backend.catalog();
     if let Some(newest) = backend.core.with_shard(|shard| shard.request_all_applied()) {
-        let spaces: Vec<SpaceId> = backend.catalog().tables().map(|table| table.space).collect();
+        let spaces: Vec<SpaceId> = catalog.tables().map(|table| table.space).collect();
         wait_applied(backend, newest, &spaces, deadline).await?;
     }
-    backend.core.statistics.clear();
-    Ok(())
+    let tables: Vec<&Arc<Table>> = match named {
+        [] => catalog.tables().collect(),
+        _ => named.iter().flat_map(|table| catalog.descendants(table)).chain(named).collect(),
+    };
+    let job = |table: &Arc<Table>| {
+        backend.core.statistics.with_entry(backend, table, |entry| {
+            entry.next_sample = backend.core.instant() + SAMPLE_INTERVAL;
+            entry.job(backend, table)
+        })
+    };
+    let jobs: Vec<SampleJob> = tables.into_iter().filter(|table| !table.is_partitioned()).map(job).collect();
+    // The guard unwinds if the statement is cancelled or exceeds its role's memory.
+    let is_wanted = || {
+        guard::work(STEP_UNITS);
+        true
+    };
+    run_on_pool(backend, deadline, move |_| jobs.iter().for_each(|job| job.run(&is_wanted))).await
 }
 
 impl Statistics for Backend {
     fn of(&self, table: &Arc<Table>) -> Arc<TableStatistics> {
-        let (core, cache) = (&self.core, &mut *self.core.statistics.0.borrow_mut());
-        let is_current = |known: &mut &mut Sampled| {
-            if known.definition.0 != table.columns.len() || !known.definition.1.iter().copied().eq(table.spaces()) {
-                return false;
-            }
-            let Some(engine) = core.engines.get(table.space.engine()) else { return true };
-            if engine.capabilities().slow_apply {
-                if core.instant().saturating_duration_since(known.checked) < COUNT_LIFETIME {
-                    return true;
-                }
-                known.checked = core.instant();
-            }
-            !known.statistics.is_outdated(engine.stats(Some(table.space)).rows)
-        };
-        if let Some(known) = cache.get_mut(&table.space).and_then(|mut known| is_current(&mut known).then_some(known)) {
-            return known.statistics.clone();
-        }
-        if cache.len() == TABLES_MAX {
-            cache.clear();
-        }
-        let at = core.with_shard(|shard| shard.newest());
-        let statistics = Arc::new(TableStatistics::sample(table, &self.catalog(), &core.engines, at));
-        let definition = (table.columns.len(), table.spaces().collect());
-        cache.insert(table.space, Sampled { statistics: statistics.clone(), definition, checked: core.instant() });
-        statistics
+        self.core.statistics.with_entry(self, table, |entry| entry.statistics(self, table))
     }
 }

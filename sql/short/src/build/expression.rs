@@ -11,6 +11,7 @@ use super::Builder;
 use crate::eval::column_code;
 use crate::exec::evaluator::{Expression, Expressions, Subplan};
 use crate::exec::register::RegisterId;
+use crate::explain::SubplanRole;
 use crate::plan::{NotShort, Planned, is_volatile_call};
 
 /// The relation that denotes register 0. It is above all relations of a bound statement.
@@ -25,7 +26,7 @@ pub(super) fn register_column(register: RegisterId, column: usize, ty: Type) -> 
 #[derive(Default)]
 pub(super) struct SharedSubplans {
     /// The uncorrelated ones, which run once for the statement.
-    statement: Vec<(SubqueryId, SubqueryKind, usize)>,
+    pub(super) statement: Vec<(SubqueryId, SubqueryKind, usize)>,
     /// The correlated ones of the current expression list. The first expression with a copy expires the result.
     row: Vec<(SubqueryId, SubqueryKind, usize)>,
 }
@@ -100,8 +101,9 @@ impl Builder<'_> {
         let stream = self.query(&subquery.query, &path)?;
         (self.epoch, self.subplan_nodes) = (outer_epoch, nodes);
         let (depends, output) = (self.outer_registers(mark), stream.output());
-        let title = format!("{} {}", if depends.is_empty() { "InitPlan" } else { "SubPlan" }, self.subplans.len() + 1);
-        self.subplan_nodes.push(stream.explain.titled(title));
+        let number = self.subplans.len() + 1;
+        let role = if depends.is_empty() { SubplanRole::InitPlan(number) } else { SubplanRole::SubPlan(number) };
+        self.subplan_nodes.push(stream.explain.in_role(role));
         let always_runs = !subquery.outer.is_empty() && subquery.query.any_expr(&mut is_volatile_call);
         let width = subquery.query.columns.len();
         self.subplans.push(Subplan { node: stream.node, kind, output, width, depends, always_runs, epoch });

@@ -11,8 +11,9 @@ use crate::exec::external::{ExternalRows, ExternalScan};
 use crate::exec::function::{FunctionPlan, FunctionScan, SetCall};
 use crate::exec::join::{FullJoin, FullJoinPlan, NestedLoop, NestedLoopPlan};
 use crate::exec::materialize::{Materialize, MaterializePlan};
-use crate::explain::Explain;
+use crate::explain::{Explain, JoinMethod, NodeKind};
 use crate::plan::conjunct::Conjuncts;
+use crate::plan::cost::Cost;
 use crate::plan::cte::CteUse;
 use crate::plan::input::{HashKey, Input, Source, is_listed};
 use crate::plan::join_order::{JoinPath, Step};
@@ -34,7 +35,7 @@ fn item_of(from: &[FromItem], rel: RelId) -> Planned<&FromItem> {
 impl Builder<'_> {
     /// Builds the join of the items of `from` that a path has.
     pub(super) fn join(&mut self, from: &[FromItem], path: &JoinPath, may_stop: bool) -> Planned<Stream> {
-        let (effects, mut joined) = (self.effects, None);
+        let (effects, mut joined, mut cost) = (self.effects, None, Cost::default());
         if !path.gate.is_empty() || path.steps.is_empty() {
             let row = Stream { registers: Vec::new(), ..self.values([], 1, "Result")? };
             joined = Some(self.filter(row, "One-Time Filter", exprs(&path.gate))?);
@@ -42,19 +43,16 @@ impl Builder<'_> {
         for (at, step) in path.steps.iter().enumerate() {
             let reads_ahead = self.effects == effects && at > 0 && !may_stop;
             let inner = self.step(from, step, may_stop)?;
+            cost = if at == 0 { step.cost } else { cost.joined(step.cost) };
             joined = Some(match joined {
                 None => inner,
                 Some(outer) => {
                     let is_hashed = step.buffer.as_ref().is_some_and(|(keys, _)| !keys.is_empty());
-                    let title = match (is_hashed, step.left.is_some()) {
-                        _ if at == 0 => None,
-                        (true, true) => Some("Hash Left Join"),
-                        (true, false) => Some("Hash Join"),
-                        (false, true) => Some("Nested Loop Left Join"),
-                        (false, false) => Some("Nested Loop"),
-                    };
-                    let stream = nested_loop(outer, inner, title, step.left.is_some(), reads_ahead);
-                    self.filter(stream, "Filter", step.left.iter().flat_map(exprs))?
+                    let method = if is_hashed { JoinMethod::Hash } else { JoinMethod::NestedLoop };
+                    let kind = (at > 0).then(|| NodeKind::Join(method, step.left.as_ref().map(|_| "Left")));
+                    let stream = nested_loop(outer, inner, kind, step.left.is_some(), reads_ahead);
+                    let stream = self.filter(stream, "Filter", step.left.iter().flat_map(exprs))?;
+                    self.estimated(stream, cost)
                 }
             });
         }
@@ -70,7 +68,8 @@ impl Builder<'_> {
         let explain = Explain::new(title).with("Hash Cond", keys.iter().map(|key| &key.conjunct.expr)).over(explain);
         let stream = Stream { registers: plan.registers.to_vec(), node: Materialize::plan(plan), explain };
         let stream = self.with_subplans(stream);
-        self.filter(stream, "Filter", exprs(rest))
+        let stream = self.filter(stream, "Filter", exprs(rest))?;
+        Ok(self.estimated(stream, step.cost))
     }
 
     /// Plans a buffer for an input that was built since a mark, when there were this many effects.
@@ -119,10 +118,13 @@ impl Builder<'_> {
                 self.relations.insert(*rel, stream.output());
                 stream
             }
+            Source::System(lookup) => self.system_scan(item_of(from, lookup.rel)?, lookup)?,
             Source::Nested(path) => self.join(from, path, may_stop)?,
             Source::Full(sides, keys, conditions) => self.full_join(from, sides, keys, conditions)?,
         };
-        self.filter(stream, "Filter", exprs(&input.filter))
+        self.profile.analytics_surcharge += input.analytics_surcharge;
+        let stream = self.filter(stream, "Filter", exprs(&input.filter))?;
+        Ok(self.estimated(stream, input.cost))
     }
 
     fn full_join(
@@ -136,7 +138,7 @@ impl Builder<'_> {
         let since = (self.mark(), self.effects);
         let right = self.join(from, &sides[1], false)?;
         let (right, right_explain) = self.buffer(right, keys, since)?;
-        let explain = Explain::new("Hash Full Join")
+        let explain = Explain::new(NodeKind::Join(JoinMethod::Hash, Some("Full")))
             .with("Hash Cond", keys.iter().map(|key| &key.conjunct.expr))
             .with("Join Filter", exprs(rest))
             .over(left.explain)
@@ -148,7 +150,7 @@ impl Builder<'_> {
         Ok(self.with_subplans(Stream { node: FullJoin::plan(plan), explain, registers }))
     }
 
-    fn plain_item(&mut self, item: &FromItem) -> Planned<Stream> {
+    pub(super) fn plain_item(&mut self, item: &FromItem) -> Planned<Stream> {
         let typed = |(name, ty): &(&str, TypeId)| (Arc::from(*name), Type::plain(*ty));
         let (rel, name, columns): (_, &str, Vec<(Arc<str>, Type)>) = match item {
             FromItem::Cte { rel, cte, .. } => {
@@ -156,7 +158,7 @@ impl Builder<'_> {
                 self.names.add_cte_scan(*rel, &name, *cte);
                 self.reads.get_mut().extend(self.ctes[slot].depends.iter().map(|register| (*register, 0)));
                 self.effects += 1;
-                let explain = Explain::new(format!("CTE Scan on {name}"));
+                let explain = Explain::new(NodeKind::CteScan(name));
                 return Ok(Stream { node: CteScan::plan(slot, output), explain, registers: vec![output] });
             }
             // The first operator of a plan runs only once.
@@ -178,19 +180,19 @@ impl Builder<'_> {
         self.names.add(rel, &name.into(), columns.iter().map(|(name, _)| name.clone()));
         Ok(match item {
             FromItem::System { relation, .. } if is_listed(relation) => {
-                self.external(ExternalRows::Session(relation.name), format!("Seq Scan on {name}"))
+                self.external(ExternalRows::Session(relation.name), NodeKind::scan("Seq Scan", name))
             }
             _ => {
                 let query = ExternalRows::Analytics(Arc::new(all_columns(item, rel, columns)));
-                self.external(query, format!("Rows from analytics on {name}"))
+                self.external(query, NodeKind::scan("Rows from analytics", name))
             }
         })
     }
 
-    pub(super) fn external(&mut self, rows: ExternalRows, title: String) -> Stream {
+    pub(super) fn external(&mut self, rows: ExternalRows, kind: NodeKind) -> Stream {
         let output = self.new_register();
         self.effects += usize::from(matches!(rows, ExternalRows::Analytics(_)));
-        Stream { node: ExternalScan::plan(rows, output), explain: Explain::new(title), registers: vec![output] }
+        Stream { node: ExternalScan::plan(rows, output), explain: Explain::new(kind), registers: vec![output] }
     }
 
     /// Builds a scan of calls that run in lockstep. `width` returns the number of output columns of one.
@@ -200,14 +202,14 @@ impl Builder<'_> {
         width: fn(&Expr) -> usize,
         ordinality: bool,
     ) -> Planned<Stream> {
-        let (mut args, mut set_calls, mut title) = (Vec::new(), Vec::new(), "Function Scan".to_owned());
+        let (mut args, mut set_calls, mut title) = (Vec::new(), Vec::new(), NodeKind::from("Function Scan"));
         for call in calls {
             let (function, own) = match call {
                 Expr::SetCall { function, args, .. } => (Some(*function), &args[..]),
                 scalar => (None, std::slice::from_ref(scalar)),
             };
             if let (Some(function), [_]) = (function, calls) {
-                title = format!("Function Scan on {}", function.name);
+                title = NodeKind::scan("Function Scan", function.name);
             }
             set_calls.push(SetCall { function, args: args.len()..args.len() + own.len(), width: width(call) });
             args.extend(own);
@@ -222,7 +224,7 @@ impl Builder<'_> {
 pub(super) fn nested_loop(
     outer: Stream,
     inner: Stream,
-    title: Option<&str>,
+    title: Option<NodeKind>,
     is_left: bool,
     reads_ahead: bool,
 ) -> Stream {

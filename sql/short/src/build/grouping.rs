@@ -13,6 +13,7 @@ use crate::exec::aggregate::{Aggregate, AggregatePlan, CallPlan, GroupingSet};
 use crate::exec::register::RegisterId;
 use crate::exec::sort::SortColumn;
 use crate::exec::window::{Window, WindowInputs, WindowPlan, WindowSpec};
+use crate::explain::{AggregateStrategy, NodeKind};
 use crate::plan::select::{SelectPath, replace, window_order};
 use crate::plan::{NotShort, Planned};
 
@@ -96,6 +97,7 @@ impl Builder<'_> {
             let mut having = having.collect::<Planned<Vec<_>>>()?;
             having.sort_by_cached_key(Expr::condition_cost);
             stream = self.filter(stream, "Filter", &having)?;
+            stream = self.estimated(stream, path.grouped);
         }
         let mut presorted = if select.grouping.is_none() { path.join.sorted } else { 0 };
         let mut places = vec![None; select.windows.len()];
@@ -157,12 +159,13 @@ impl Builder<'_> {
             calls,
             presorted: typed(sorted),
         };
-        let title = match sorted {
-            _ if grouping.keys.is_empty() => "Aggregate",
-            [] => "HashAggregate",
-            _ => "GroupAggregate",
+        let strategy = match sorted {
+            _ if grouping.keys.is_empty() => AggregateStrategy::Plain,
+            [] => AggregateStrategy::Hashed,
+            _ => AggregateStrategy::Sorted,
         };
-        let Stream { node, explain, .. } = input.wrap(Some(title), |input| Aggregate::plan(input, plan));
+        let Stream { node, explain, .. } =
+            input.below(NodeKind::Aggregate(strategy, None), |input| Aggregate::plan(input, plan));
         Ok(Stream { node, explain: explain.with_list("Group Key", &grouping.keys), registers: vec![output] })
     }
 

@@ -11,12 +11,21 @@ use crate::exec::basic::CheckRecords;
 use crate::exec::basic::Limit;
 use crate::exec::cte::{CtePlan, Recursive, RecursivePlan};
 use crate::exec::external::ExternalRows;
+use crate::exec::fallback::{Fallback, FallbackPlan};
+use crate::exec::merge::MergeAppend;
 use crate::exec::sets::{Append, Distinct, KeyColumns, SetOp};
 use crate::exec::sort::{Sort, SortColumn, SortPlan};
-use crate::explain::Explain;
+use crate::explain::{AggregateStrategy, Explain, NodeKind, SubplanRole};
 use crate::plan::cte::is_inlined;
 use crate::plan::query::{BodyPath, Demand, QueryPath, operands};
 use crate::plan::{NotShort, Planned};
+
+/// The node type of DISTINCT.
+pub(super) const HASH_AGGREGATE: NodeKind = NodeKind::Aggregate(AggregateStrategy::Hashed, None);
+
+/// The units of work in an estimated microsecond, and those that a plan gets at least before its fallback starts.
+const UNITS_PER_MICRO: f64 = 6.0;
+const TURN_UNITS_MIN: u64 = 1_000;
 
 /// Returns the sort keys of ORDER BY in a row of these types.
 pub(super) fn sort_columns(order: &[SortKey], ty: impl Fn(usize) -> TypeId) -> Arc<[SortColumn]> {
@@ -44,9 +53,9 @@ impl Stream {
     }
 
     /// Removes the rows that equal an earlier one in these columns of the first register.
-    pub(super) fn distinct(self, title: &str, columns: KeyColumns) -> Self {
+    pub(super) fn distinct(self, kind: impl Into<NodeKind>, columns: KeyColumns) -> Self {
         let row = self.output();
-        self.check_records(columns.iter().copied()).wrap(Some(title), |input| Distinct::plan(input, row, columns))
+        self.check_records(columns.iter().copied()).below(kind.into(), |input| Distinct::plan(input, row, columns))
     }
 
     /// Checks that the values in these key columns of the first register can be compared with each other.
@@ -65,9 +74,9 @@ impl Builder<'_> {
             BodyPath::External(whole) => {
                 self.external(ExternalRows::Analytics(whole.clone()), "Rows from analytics".into())
             }
-            body => {
+            _ => {
                 let ctes = self.with(&query.with)?;
-                let stream = self.body(query, body)?;
+                let stream = self.body_with_fallback(query, path)?;
                 Stream { explain: ctes.into_iter().fold(stream.explain, Explain::over), ..stream }
             }
         };
@@ -75,16 +84,56 @@ impl Builder<'_> {
         self.relations.insert(*rel, stream.output());
         let mut conditions: Vec<&Expr> = conditions.iter().collect();
         conditions.sort_by_cached_key(|condition| condition.condition_cost());
-        self.filter(stream, "Filter", conditions)
+        let stream = self.filter(stream, "Filter", conditions)?;
+        Ok(self.estimated(stream, path.cost))
     }
 
-    fn body(&mut self, query: &Query, path: &BodyPath) -> Planned<Stream> {
-        let (stream, order) = match (&query.body, path) {
+    fn body_with_fallback(&mut self, query: &Query, path: &QueryPath) -> Planned<Stream> {
+        let (runs_once, subplans) = (self.registers.is_empty(), self.subplans.len());
+        let first = self.body(query, path)?;
+        // A subplan that the loser has left unfinished must never be needed again.
+        let can_abandon =
+            |this: &Self| (runs_once || this.subplans.len() == subplans) && this.shared_subplans.statement.is_empty();
+        let Some(fallback) = path.fallback.as_ref().filter(|_| can_abandon(self) && !self.in_fallback) else {
+            return Ok(first);
+        };
+        let walked = self.profile.walked.len();
+        self.in_fallback = true;
+        let second = self.body(query, &fallback.path)?;
+        self.in_fallback = false;
+        self.profile.walked.truncate(walked);
+        if !can_abandon(self) {
+            return Ok(first);
+        }
+        let order = sort_columns(&fallback.order, |column| query.columns[column].ty.id);
+        let second = self.estimated(second.sort(order, fallback.path.sorted), fallback.path.cost);
+        let output = self.new_register();
+        let node = Fallback::plan(FallbackPlan {
+            plans: [(first.node, first.registers[0]), (second.node, second.registers[0])],
+            output,
+            width: query.columns.len(),
+            turn: TURN_UNITS_MIN.max((fallback.micros * UNITS_PER_MICRO) as u64),
+            is_limited: query.limit.is_some(),
+            favourite: Default::default(),
+        });
+        Ok(Stream {
+            node,
+            explain: first.explain.over(second.explain.in_role(SubplanRole::Fallback)),
+            registers: vec![output],
+        })
+    }
+
+    fn body(&mut self, query: &Query, whole: &QueryPath) -> Planned<Stream> {
+        let (stream, order) = match (&query.body, &whole.body) {
             (Body::Select(select), BodyPath::Select(path)) => self.select(query, select, path)?,
+            (_, BodyPath::Merge(paths, order)) => {
+                let order = sort_columns(order, |column| query.columns[column].ty.id);
+                (self.merge_append(query, paths, &order)?, order)
+            }
             (body, path) => {
                 let stream = match (body, path) {
                     (Body::Values(rows), _) => {
-                        self.values(rows.iter().flatten(), rows.len(), "Values Scan on \"*VALUES*\"")?
+                        self.values(rows.iter().flatten(), rows.len(), NodeKind::scan("Values Scan", "*VALUES*"))?
                     }
                     (Body::SetOperation { kind, all, .. }, BodyPath::Set(paths)) => {
                         self.set_operation(query, *kind, *all, paths)?
@@ -98,6 +147,7 @@ impl Builder<'_> {
         if query.limit.is_none() && query.offset.is_none() || query.admits_leakproof_conditions() {
             return Ok(stream);
         }
+        let stream = self.estimated(stream, whole.unlimited);
         let absent = Expr::Const(Datum::Null, Type::plain(TypeId::INT8));
         let counts = self.expressions([&query.limit, &query.offset].map(|count| count.as_ref().unwrap_or(&absent)))?;
         let ties = query.with_ties.then(|| (stream.output(), order));
@@ -106,11 +156,23 @@ impl Builder<'_> {
         ))
     }
 
+    fn merge_append(&mut self, query: &Query, paths: &[QueryPath], order: &Arc<[SortColumn]>) -> Planned<Stream> {
+        let (mut explain, mut inputs) = (Explain::new("Merge Append"), Vec::new());
+        for (operand, path) in operands(query).into_iter().zip(paths) {
+            let input = self.query(operand, path)?.sort(order.clone(), path.sorted);
+            let input = self.estimated(input, path.cost.sorted(order.len(), path.sorted));
+            inputs.push((input.node, input.registers[0]));
+            explain = explain.over(input.explain);
+        }
+        let output = self.new_register();
+        let node = MergeAppend::plan(inputs, order.clone(), output, query.columns.len());
+        Ok(Stream { node, explain, registers: vec![output] })
+    }
+
     fn set_operation(&mut self, query: &Query, kind: SetKind, all: bool, paths: &[QueryPath]) -> Planned<Stream> {
         let inputs = operands(query).into_iter().zip(paths).map(|(operand, path)| self.query(operand, path));
         let (mut inputs, columns) = (inputs.collect::<Planned<Vec<_>>>()?, all_columns(query));
-        let deduplicated =
-            |stream: Stream| if all { stream } else { stream.distinct("HashAggregate", columns.clone()) };
+        let deduplicated = |stream: Stream| if all { stream } else { stream.distinct(HASH_AGGREGATE, columns.clone()) };
         if kind == SetKind::Union {
             let (output, mut explain, mut nodes) = (self.new_register(), Explain::new("Append"), Vec::new());
             for input in inputs {
@@ -160,7 +222,7 @@ impl Builder<'_> {
             let (writes, is_read) = (cte.write.is_some(), cte.references > 0);
             self.ctes.push(CtePlan { query: Some((stream.node, output)), width, depends, writes, is_read });
             self.cte_slots.insert(cte.id, (self.ctes.len() - 1, cte.name.clone()));
-            nodes.push(stream.explain.titled(format!("CTE {}", cte.name)));
+            nodes.push(stream.explain.in_role(SubplanRole::Cte(cte.name.clone())));
         }
         Ok(nodes)
     }

@@ -6,7 +6,7 @@ use cairn_sql_binder::tree::{Distinct, Expr, LockStrength, LockWait, Locking, Qu
 
 use super::expression::register_column;
 use super::from::nested_loop;
-use super::query::sort_columns;
+use super::query::{HASH_AGGREGATE, sort_columns};
 use super::{Builder, Stream};
 use crate::exec::lock::{LockRows, RowLock};
 use crate::exec::sort::SortColumn;
@@ -67,7 +67,7 @@ impl Builder<'_> {
         stream = match distinct {
             Distinct::No => stream.sort(order.clone(), presorted),
             Distinct::All => stream
-                .distinct("HashAggregate", (0..query.columns.len()).map(typed).collect())
+                .distinct(HASH_AGGREGATE, (0..query.columns.len()).map(typed).collect())
                 .sort(order.clone(), presorted),
             Distinct::On(keys) => {
                 stream.sort(order.clone(), presorted).distinct("Unique", keys.iter().copied().map(typed).collect())
@@ -93,7 +93,7 @@ impl Builder<'_> {
             for expr in exprs.iter_mut() {
                 *expr = replace(expr.clone(), &mut column).ok_or(NotShort("this set-returning call"))?;
             }
-            stream = nested_loop(stream, scan, Some("ProjectSet"), false, false);
+            stream = nested_loop(stream, scan, Some("ProjectSet".into()), false, false);
         }
         Ok(stream)
     }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cairn_base::SpaceId;
+use cairn_sql_catalog::Catalog;
 use cairn_sql_eval::SubqueryResults;
 use cairn_sql_types::row::RowLayout;
 use cairn_sql_types::{Datum, SqlError, SqlState};
@@ -48,7 +49,7 @@ pub(crate) struct OperatorPlan {
 /// runs nested statements.
 pub struct Execution {
     root: Box<dyn Operator>,
-    state: State,
+    pub(crate) state: State,
     phase: Phase,
     done: Done,
 }
@@ -77,10 +78,14 @@ pub(crate) struct State {
     pub(crate) statement_events: StatementEvents,
     /// The rows that it has updated or deleted, if they must be told from those that nested statements change.
     pub(crate) changed: FxHashSet<(SpaceId, Vec<u8>)>,
+    /// The writes to remote tables, if there are any.
+    pub(crate) remote: Option<Box<crate::write::remote::RemoteWrites>>,
     /// What its scans see.
     pub(crate) view: ReadView,
     /// Whether nested statements have run since it began.
     pub(crate) has_nested: bool,
+    /// The catalog with which it began, once it has been suspended.
+    catalog: Option<Box<Catalog>>,
     request: Option<Request>,
     answer: Option<Answer>,
     /// The units of work done so far, and those that do not count towards the limit.
@@ -108,6 +113,8 @@ pub(crate) struct Work {
     /// The value of `done` when the slice began.
     first: u64,
     next_check: u64,
+    /// The value of `done` from which the running operator pauses, because its plan's turn has ended.
+    pub(crate) pause_at: u64,
     /// The time of the first clock check.
     began: Option<Instant>,
 }
@@ -136,6 +143,7 @@ pub(super) fn run(
     let has_more_rows = result.is_ok() && execution.phase == Phase::Rows;
     if has_more_rows || result.as_ref().is_err_and(Stop::is_suspension) && exec.limits.rows_per_turn.is_some() {
         exec.shard.keep_progress(exec.txn);
+        execution.state.catalog.get_or_insert_with(|| Box::new(exec.catalog.clone()));
         exec.scratch.execution = Some(execution);
     }
     result
@@ -152,7 +160,9 @@ impl Execution {
             statement_events: StatementEvents::default(),
             changed: FxHashSet::default(),
             view,
+            remote: None,
             has_nested: false,
+            catalog: None,
             request: None,
             answer: None,
             work: (0, 0),
@@ -268,6 +278,11 @@ impl Context<'_, '_> {
         RegisterFrame { sources: &self.state.registers, ..frame }
     }
 
+    /// Returns the catalog with which the statement began. DDL may have run while it was suspended.
+    pub(crate) fn first_catalog(&self) -> &Catalog {
+        self.state.catalog.as_deref().unwrap_or(self.exec.catalog)
+    }
+
     /// Returns a register.
     #[inline]
     pub(crate) fn register(&mut self, id: RegisterId) -> &mut Register {
@@ -285,7 +300,7 @@ impl Context<'_, '_> {
 
 impl Work {
     fn new(limits: Limits, (done, credit): (u64, u64)) -> Self {
-        let mut work = Self { limits, done, credit, first: done, next_check: 0, began: None };
+        let mut work = Self { limits, done, credit, first: done, next_check: 0, pause_at: u64::MAX, began: None };
         work.schedule_check();
         work
     }
@@ -299,6 +314,11 @@ impl Work {
         }
         self.done += units;
         Ok(())
+    }
+
+    /// Returns the units of work that the execution has done.
+    pub(crate) fn done(&self) -> u64 {
+        self.done
     }
 
     /// Returns whether the execution is resumed after a suspension, as opposed to restarted.
@@ -325,7 +345,7 @@ impl Work {
         if rows_visited_max.is_some_and(|most| self.done.saturating_sub(self.credit) >= most) {
             return Err(Stop::Escalate);
         }
-        if rows_per_turn.is_some_and(|most| self.done - self.first >= most as u64) {
+        if self.done >= self.pause_at || rows_per_turn.is_some_and(|most| self.done - self.first >= most as u64) {
             return Err(Stop::Pause);
         }
         if rows_per_turn.is_some() || time_max.is_some() {

@@ -4,8 +4,8 @@
 //!   index (a, b, c)     a = $1 AND b > 5 AND d = 2
 //!                       equal: [a]  range: b    residual filter: d = 2
 //! ```
-//! Plans do not depend on parameter values, and a value may be much rarer than the average. An index that bounds the
-//! scan is therefore always preferred to reading the whole table, unless that provides a requested order.
+//! A value may have become rare since the table was sampled, and a scan of a whole table conflicts with every write. An
+//! index that bounds the scan is therefore always preferred to such a scan, unless that provides a requested order.
 //!
 //! A partial index is considered only if the conjuncts imply its predicate.
 
@@ -17,20 +17,25 @@ use cairn_sql_binder::tree::{Expr, ExprSort, RelId};
 use cairn_sql_types::Datum;
 use cairn_sql_types::comparison::Comparison;
 
+use super::assumptions::Assumptions;
 use super::conjunct::{equality, is_movable};
 use super::cost::{Cost, ENTRY, SEEK, UNKNOWN_ROWS};
 use super::terms::{Term, TermFinder, Test};
+use crate::build::covers;
 use crate::exec::spans::{Bound, Equal, KeyCondition};
-use crate::inverted::{Search, find_search};
+use crate::inverted::{Search, find_nearest, find_search};
 use crate::shape::{IndexRef, KeyPart, TableShape};
 use crate::statistics::TableStatistics;
 
 /// The assumed fraction of the entries in a range with one bound, and in one with two bounds or a prefix.
 pub(super) const OPEN_RANGE: f64 = 0.33;
-const CLOSED_RANGE: f64 = 0.01;
+pub(super) const CLOSED_RANGE: f64 = 0.01;
 
 /// The assumed fraction of the rows that a search of an inverted index returns.
 pub(super) const INVERTED_SEARCH: f64 = 0.002;
+
+/// The rows from which a wrong choice of path is costly enough to keep a second one.
+pub(super) const LARGE_TABLE_ROWS: u64 = 2_000;
 
 /// A way to read a table.
 pub(crate) struct Access {
@@ -74,10 +79,15 @@ pub(crate) struct IndexScan {
 
 /// Finds the access paths to one table.
 pub(super) struct AccessPlanner<'a> {
-    shape: &'a TableShape,
-    rel: RelId,
-    statistics: &'a TableStatistics,
-    finder: TermFinder,
+    pub(super) shape: &'a TableShape,
+    pub(super) rel: RelId,
+    pub(super) statistics: &'a TableStatistics,
+    pub(super) finder: TermFinder,
+    pub(super) assumptions: Option<&'a Assumptions<'a>>,
+    /// The columns whose sample does not apply, because this partition stands in for others.
+    pub(super) unsampled: &'a [usize],
+    /// The columns that the query reads, if they are known.
+    pub(super) read: Option<Vec<usize>>,
 }
 
 /// The conjuncts for which a path is sought.
@@ -92,6 +102,11 @@ impl Access {
     /// Returns whether it finds at most one row.
     pub(super) fn is_single(&self) -> bool {
         matches!(&self.method, Method::Index(scan) if scan.condition.is_single())
+    }
+
+    /// Returns whether it is a search for nearest neighbours.
+    pub(super) fn is_nearest(&self) -> bool {
+        matches!(self.method, Method::Inverted(..)) && self.used.is_empty()
     }
 
     /// Prefers the paths of optional filters, the cheapest first, if they beat this one. The cost assumes that the
@@ -112,10 +127,18 @@ impl Access {
 
 impl<'a> AccessPlanner<'a> {
     pub(super) fn new(shape: &'a TableShape, rel: RelId, statistics: &'a TableStatistics) -> Self {
-        Self { shape, rel, statistics, finder: TermFinder::new(shape, rel) }
+        Self {
+            shape,
+            rel,
+            statistics,
+            finder: TermFinder::new(shape, rel),
+            assumptions: None,
+            unsampled: &[],
+            read: None,
+        }
     }
 
-    /// Returns the best path, followed by the others that provide at least the first key of `order`.
+    /// Returns the best path, followed by those that provide more of `order`, and by the best for other conjuncts.
     pub(super) fn paths(&self, given: Restrictions<'_, '_>, order: &[ExprSort]) -> Vec<Access> {
         let mut paths = self.index_paths(given, order);
         if let Some(single) = paths.iter().position(Access::is_single) {
@@ -125,7 +148,10 @@ impl<'a> AccessPlanner<'a> {
         let unions: Vec<Access> = unions.filter_map(|at| self.union_path(given, at)).collect();
         paths.extend(unions.into_iter().chain(self.inverted_path(given, order)));
         let best = paths.remove(self.cheapest_bounded(&paths).unwrap_or(0));
-        paths.retain(|path| path.sorted > best.sorted);
+        let (mut paths, mut others): (Vec<_>, Vec<_>) = paths.into_iter().partition(|path| path.sorted > best.sorted);
+        others.retain(|path| path.used.iter().any(|used| !best.used.contains(used)));
+        let second = self.cheapest_bounded(&others).filter(|_| self.statistics.row_count() >= LARGE_TABLE_ROWS);
+        paths.extend(self.nearest_path(given, order).into_iter().chain(second.map(|at| others.swap_remove(at))));
         paths.insert(0, best);
         let mut optional: Vec<_> = (0..given.conjuncts.len()).filter_map(|at| self.optional_path(given, at)).collect();
         optional.sort_by(|(_, a), (_, b)| a.cost.total.total_cmp(&b.cost.total));
@@ -201,8 +227,14 @@ impl<'a> AccessPlanner<'a> {
             _ => OPEN_RANGE,
         };
         let group = self.statistics.group_rows(self.shape.space(index), equal.len());
-        let rows = (probes * if scan.condition.is_point { 1.0 } else { group * fraction }).min(self.statistics.rows());
-        let per_row = if index == IndexRef::Primary { ENTRY } else { ENTRY + SEEK };
+        let rows = match scan.condition.is_point {
+            true => probes,
+            false => {
+                self.sampled_rows(index, (&equal, &range), given, probes * group).unwrap_or(probes * group * fraction)
+            }
+        };
+        let (rows, per_row) = (rows.min(self.statistics.rows()), self.entry_cost(index));
+        let startup = if index == IndexRef::Primary && scan.condition.is_whole() { 0.0 } else { SEEK };
         let (sorted, backward) = self.order_of(&scan, terms, order);
         scan.backward = backward;
         let used = equal.iter().chain(&range);
@@ -216,7 +248,43 @@ impl<'a> AccessPlanner<'a> {
             enforced: used.filter(is_exact).map(|term| term.conjunct).chain(in_predicate).collect(),
             method: Method::Index(scan),
             sorted,
-            cost: Cost { rows, startup: SEEK, total: probes.max(1.0) * SEEK + rows * per_row, once: 0.0 },
+            cost: Cost { rows, startup, total: probes.max(1.0) * SEEK + rows * per_row, once: 0.0 },
+        }
+    }
+
+    /// Estimates the entries of a scan with these equalities and bounds by the table's sample. `average` is the
+    /// estimate for the equalities without their values.
+    fn sampled_rows(
+        &self,
+        index: IndexRef,
+        (equal, range): (&[&Term<'_>], &[&Term<'_>]),
+        given: Restrictions<'_, '_>,
+        average: f64,
+    ) -> Option<f64> {
+        self.statistics.sample.as_ref()?;
+        let select = |terms: &[&Term<'_>]| {
+            self.selections(terms.iter().filter_map(|term| self.term(given, term.conjunct)).collect(), given)
+        };
+        let (equal, range) = (select(equal), select(range));
+        let entries = self.statistics.group_rows(self.shape.space(index), 0).min(self.statistics.rows());
+        let is_counted = equal.iter().all(|(_, selection)| !selection.ranks.is_empty());
+        // Of two scans with equal estimates, the one that more columns bound is preferred.
+        let preference = 1.0 - 1e-9 * (equal.len() + range.len()) as f64;
+        if is_counted || equal.len() == 1 && self.shape.is_total(index) {
+            return Some(preference * entries * self.joint_fraction(&[equal, range].concat()));
+        }
+        // Rare values of several columns are seldom independent, which the average for the whole prefix reflects.
+        let rarest = equal.iter().map(|(_, selection)| selection.fraction).fold(1.0, f64::min);
+        let rows = average.max(entries * self.joint_fraction(&equal)).min(rarest * self.statistics.rows());
+        Some(preference * rows * self.joint_fraction(&range))
+    }
+
+    /// Returns the time that a scan of an index takes for each row.
+    fn entry_cost(&self, index: IndexRef) -> f64 {
+        match &self.read {
+            _ if index == IndexRef::Primary => ENTRY,
+            Some(read) if self.statistics.sample.is_some() && covers(self.shape, index, read) => 3.0 * ENTRY,
+            _ => ENTRY + SEEK,
         }
     }
 
@@ -268,31 +336,29 @@ impl<'a> AccessPlanner<'a> {
     fn inverted_path(&self, given: Restrictions<'_, '_>, order: &[ExprSort]) -> Option<Access> {
         let is_known = |operand: &Expr| self.finder.has_value(operand);
         let (search, operands) = find_search(self.shape, self.rel, given.conjuncts, &is_known)?;
-        let (rows, used) = (self.statistics.rows() * INVERTED_SEARCH, search.conjuncts().to_vec());
+        let (used, enforced, search) = (search.conjuncts().to_vec(), search.enforced().to_vec(), Arc::new(search));
+        let rows = self.statistics.rows() * self.search_fraction(&search, &operands);
         let cost = Cost { rows, startup: 4.0 * SEEK, total: (4.0 + 2.0 * rows) * SEEK, once: 0.0 };
         let (sorted, backward) = self.order_of(&IndexScan::whole(), &self.finder.terms(given.conjuncts), order);
-        let (method, sorted) = (Method::Inverted(Arc::new(search), operands), if backward { 0 } else { sorted });
-        Some(Access { method, used, enforced: Vec::new(), sorted, cost })
+        let (method, sorted) = (Method::Inverted(search, operands), if backward { 0 } else { sorted });
+        Some(Access { method, used, enforced, sorted, cost })
     }
 
-    /// Returns whether an inverted index supports the conjunct.
-    pub(super) fn is_searchable(&self, conjunct: &Expr) -> bool {
-        find_search(self.shape, self.rel, &[conjunct], &|operand| self.finder.has_value(operand)).is_some()
-    }
-
-    /// Returns the column of a conjunct that is a term, and the estimated fraction of the rows that satisfy it.
-    pub(super) fn term_fraction(&self, conjunct: &Expr, set_size: f64) -> Option<(usize, f64)> {
-        let Term { column, test, .. } = self.finder.terms(&[conjunct]).pop()?;
-        let equal = self.statistics.equal_fraction(self.shape, column);
-        let fraction = match test {
-            Test::Equal(_) => equal,
-            Test::IsNull => equal.max(0.1),
-            Test::OneOf(values) => equal * values.len() as f64,
-            Test::InArray(_) | Test::InRows(..) => equal * set_size,
-            Test::NotNull => 0.9,
-            Test::Range(..) | Test::RowRange(..) | Test::Like(_) => OPEN_RANGE,
-        };
-        Some((column, fraction.min(1.0)))
+    /// Returns a search that returns the rows by their distance, if that is the first key of `order`.
+    fn nearest_path(&self, given: Restrictions<'_, '_>, order: &[ExprSort]) -> Option<Access> {
+        let is_known = |operand: &Expr| self.finder.has_value(operand);
+        let (search, operands) = find_nearest(self.shape, self.rel, given.conjuncts, order.first()?, &is_known)?;
+        let (all, enforced) = (self.statistics.rows(), search.enforced().to_vec());
+        let startup = search.startup_entries().min(all) * ENTRY;
+        let cost =
+            Cost { rows: all * self.fraction(given, &enforced), startup, total: startup + 6.0 * SEEK * all, once: 0.0 };
+        Some(Access {
+            method: Method::Inverted(Arc::new(search), operands),
+            used: Vec::new(),
+            enforced,
+            sorted: 1,
+            cost,
+        })
     }
 }
 

@@ -8,7 +8,7 @@ use cairn_sql_types::kernel::Volatility;
 use cairn_sql_types::members::Members;
 use cairn_sql_types::{Type, TypeId, operators};
 
-use super::cost::{Cost, EXPRESSION, ROUTINE, UNKNOWN_ROWS};
+use super::cost::{Cost, EXPRESSION, ROUTINE, TEXT_PARSING, UNKNOWN_ROWS};
 use super::{Planned, Planner};
 
 /// The maximum number of equalities from which others are derived. The work is quadratic in it.
@@ -56,6 +56,9 @@ impl Planner<'_> {
         expr.walk(&mut |part| match part.subquery() {
             Some(subquery) => subqueries.push((subquery, matches!(part, Expr::Exists { .. }))),
             None if part.needs_query() => cost.total += ROUTINE,
+            None if matches!(part, Expr::Call { function, .. } if function.name == "to_tsvector") => {
+                cost.total += TEXT_PARSING
+            }
             None => {}
         });
         for (subquery, is_exists) in subqueries {
@@ -128,7 +131,7 @@ pub(super) fn equality(expr: &Expr) -> Option<[&Expr; 2]> {
     (Comparison::of(function) == Some(Comparison::Equal)).then_some([left, right])
 }
 
-fn equal(left: &Expr, right: &Expr) -> Option<Expr> {
+pub(super) fn equal(left: &Expr, right: &Expr) -> Option<Expr> {
     let function = operators::exact("=", Some(left.ty().id), right.ty().id)?.function;
     Some(Expr::Call { function, args: vec![left.clone(), right.clone()], ty: Type::plain(TypeId::BOOL) })
 }

@@ -8,6 +8,10 @@ pub(super) const ENTRY: f64 = 0.08;
 pub(super) const EXPRESSION: f64 = 0.04;
 /// Calling a user-defined routine.
 pub(super) const ROUTINE: f64 = 5.0;
+/// Parsing a document for text search.
+pub(super) const TEXT_PARSING: f64 = 5.0;
+/// Testing a row for a condition that an inverted index supports, apart from its expressions.
+pub(super) const SEARCH_TEST: f64 = 0.3;
 /// Copying a row to a buffer or a hash table.
 pub(super) const BUFFER: f64 = 0.25;
 /// One comparison of a sort.
@@ -33,7 +37,7 @@ pub(crate) struct Cost {
 
 impl Cost {
     /// Returns the cost of reading rows from a buffer.
-    pub(super) fn of_rows(rows: f64) -> Self {
+    pub(crate) fn of_rows(rows: f64) -> Self {
         Self { rows, startup: 0.0, total: rows * ENTRY, once: 0.0 }
     }
 
@@ -58,7 +62,7 @@ impl Cost {
     }
 
     /// Adds a sort by `keys` columns, of which the first `sorted` are already in order.
-    pub(super) fn sorted(self, keys: usize, sorted: usize) -> Self {
+    pub(crate) fn sorted(self, keys: usize, sorted: usize) -> Self {
         match sorted {
             _ if sorted >= keys => self,
             0 => self.then(BUFFER + COMPARISON * self.rows.max(2.0).log2(), 1.0).blocking(),
@@ -66,16 +70,15 @@ impl Cost {
         }
     }
 
-    /// Returns the cost if the consumer stops after `limit` rows. The matching rows may come late, so it assumes twice
-    /// the proportional time.
+    /// Returns the cost if the consumer stops after `limit` rows, and the matching rows are spread evenly.
     pub(super) fn limited(self, limit: Option<f64>) -> Self {
         let Some(limit) = limit.filter(|limit| *limit < self.rows) else { return self };
-        let fraction = (2.0 * limit / self.rows).min(1.0);
+        let fraction = limit / self.rows;
         Self { rows: limit, total: self.startup + (self.total - self.startup) * fraction, ..self }
     }
 
     /// Returns the cost of running `inner` for each row.
-    pub(super) fn joined(self, inner: Cost) -> Self {
+    pub(crate) fn joined(self, inner: Cost) -> Self {
         Self {
             rows: (self.rows * inner.rows).max(1.0),
             startup: self.startup + inner.startup,

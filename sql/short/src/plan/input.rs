@@ -9,9 +9,9 @@ use cairn_sql_catalog::system::activity::shows_sessions;
 use cairn_sql_types::members::Members;
 use cairn_sql_types::{Datum, TypeId};
 
-use super::access::{Access, AccessPlanner, INVERTED_SEARCH, OPEN_RANGE, Restrictions};
+use super::access::{Access, AccessPlanner, Method, OPEN_RANGE, Restrictions};
 use super::conjunct::{Conjunct, Conjuncts, equality, is_movable, relations};
-use super::cost::{BUFFER, Cost, UNKNOWN_ROWS};
+use super::cost::{BUFFER, Cost, SEARCH_TEST, UNKNOWN_ROWS};
 use super::from::{Item, provided_by};
 use super::join_order::{Goal, JoinPath};
 use super::query::{Demand, QueryPath};
@@ -26,7 +26,9 @@ pub(crate) struct Input {
     pub(crate) source: Source,
     /// The conjuncts that remain to be tested, the cheapest first.
     pub(crate) filter: Conjuncts,
-    pub(super) cost: Cost,
+    pub(crate) cost: Cost,
+    /// The time that the analytics executor needs in addition to a scan, because it cannot use this index.
+    pub(crate) analytics_surcharge: f64,
     /// The number of leading keys of the requested order by which it returns its rows.
     pub(super) sorted: usize,
 }
@@ -39,6 +41,8 @@ pub(crate) enum Source {
     Partitions(Box<super::partitions::PartitionScan>),
     /// A subquery or an inlined CTE.
     Query(RelId, QueryPath),
+    /// A system relation.
+    System(super::system::SystemLookup),
     /// An item for which there is nothing to decide.
     Plain(RelId),
     /// The nullable side of a left join, if it is a join itself.
@@ -91,7 +95,7 @@ impl Input {
 
     fn new(source: Source, conjuncts: &[Rc<Conjunct>], cost: Cost, sorted: usize) -> Rc<Self> {
         let (filter, cost) = (in_test_order(conjuncts), filtered(cost, conjuncts, cost.rows));
-        Rc::new(Self { source, filter, cost, sorted })
+        Rc::new(Self { source, filter, cost, analytics_surcharge: 0.0, sorted })
     }
 }
 
@@ -112,7 +116,7 @@ pub(super) fn filtered(cost: Cost, conjuncts: &[Rc<Conjunct>], distinct: f64) ->
 }
 
 /// Guesses the fraction of the rows that satisfy a condition.
-fn guess(condition: &Expr) -> f64 {
+pub(super) fn guess(condition: &Expr) -> f64 {
     match condition {
         Expr::Or(args) => args.iter().map(guess).sum::<f64>().min(0.9),
         Expr::And(args) => args.iter().map(guess).product(),
@@ -136,7 +140,10 @@ impl Planner<'_> {
             FromItem::Table { rel, table, .. } if table.is_partitioned() => {
                 Ok(self.partition_inputs(*rel, table, conjuncts, goal.order))
             }
-            FromItem::Table { rel, table, .. } => Ok(self.table_inputs(*rel, table, conjuncts, goal.order)),
+            FromItem::Table { rel, table, .. } => {
+                let read = goal.columns.iter().filter(|(of, _)| of == rel).map(|(_, column)| *column).collect();
+                Ok(self.table_inputs(*rel, table, conjuncts, goal.order, Some(read), &[]))
+            }
             FromItem::Subquery { rel, subquery, .. } => {
                 self.query_inputs(*rel, conjuncts, goal, |demand| self.closed_query(subquery, demand))
             }
@@ -151,6 +158,11 @@ impl Planner<'_> {
             FromItem::Function { rel, calls, .. } => {
                 let rows = Cost::of_rows(calls.iter().map(result_rows).fold(1.0, f64::max));
                 plain(rel, calls.iter().try_fold(rows, |cost, call| Ok(cost.after(self.expression_cost(call)?, true)))?)
+            }
+            FromItem::System { rel, relation }
+                if let Some((lookup, cost)) = super::system::lookup(*rel, relation, conjuncts, goal.columns) =>
+            {
+                Ok(vec![Input::new(Source::System(lookup), conjuncts, cost, 0)])
             }
             FromItem::System { rel, relation } if is_listed(relation) || self.options.force => {
                 plain(rel, Cost::of_rows(SYSTEM_ROWS))
@@ -171,15 +183,23 @@ impl Planner<'_> {
         }
     }
 
+    /// Returns the plans for a table. See [`AccessPlanner`] for `read` and `unsampled`.
     pub(super) fn table_inputs(
         &self,
         rel: RelId,
         table: &Arc<Table>,
         conjuncts: &[Rc<Conjunct>],
         order: &[ExprSort],
+        read: Option<Vec<usize>>,
+        unsampled: &[usize],
     ) -> Vec<Rc<Input>> {
         let (shape, statistics) = (self.shape(table), self.statistics(table));
-        let planner = AccessPlanner::new(&shape, rel, &statistics);
+        let planner = AccessPlanner {
+            assumptions: Some(&self.assumptions),
+            read,
+            unsampled,
+            ..AccessPlanner::new(&shape, rel, &statistics)
+        };
         // An implied subquery must earn its cost, so the paths without it are considered too.
         let is_optional = |conjunct: &Rc<Conjunct>| conjunct.is_implied && conjunct.cost.once > 0.0;
         let required: Conjuncts = conjuncts.iter().filter(|conjunct| !is_optional(conjunct)).cloned().collect();
@@ -187,8 +207,9 @@ impl Planner<'_> {
         let mut inputs = Vec::new();
         for list in &lists[..1 + usize::from(required.len() < conjuncts.len())] {
             let (exprs, set_sizes): (Vec<_>, Vec<_>) = list.iter().map(|own| (&own.expr, own.cost.rows)).unzip();
-            for access in planner.paths(Restrictions { conjuncts: &exprs, set_sizes: &set_sizes }, order) {
-                inputs.push(Rc::new(table_input((rel, &shape), access, list, &planner)));
+            let given = Restrictions { conjuncts: &exprs, set_sizes: &set_sizes };
+            for access in planner.paths(given, order) {
+                inputs.push(Rc::new(table_input((rel, &shape), access, (*list, given), &planner)));
             }
         }
         let first_optional = inputs
@@ -259,32 +280,32 @@ impl Planner<'_> {
 fn table_input(
     (rel, shape): (RelId, &Arc<TableShape>),
     access: Access,
-    conjuncts: &[Rc<Conjunct>],
+    (conjuncts, given): (&[Rc<Conjunct>], Restrictions<'_, '_>),
     planner: &AccessPlanner<'_>,
 ) -> Input {
-    let fraction = |conjunct: &Conjunct| planner.term_fraction(&conjunct.expr, conjunct.cost.rows);
     let used: Conjuncts = access.used.iter().map(|at| conjuncts[*at].clone()).collect();
     let mut cost = used.iter().fold(access.cost, |cost, conjunct| cost.after(conjunct.cost, true));
     let open = (0..conjuncts.len()).filter(|at| !access.enforced.contains(at));
-    let filter = in_test_order(&open.map(|at| conjuncts[at].clone()).collect::<Vec<_>>());
-    // A second equality on a column is usually implied by the first.
-    let mut fixed: Vec<usize> = used.iter().filter_map(|conjunct| Some(fraction(conjunct)?.0)).collect();
-    for conjunct in filter.iter().filter(|conjunct| !used.iter().any(|own| Rc::ptr_eq(own, conjunct))) {
-        let fraction = match fraction(conjunct) {
-            // All paths must agree on this estimate, or an ordered scan under LIMIT would seem to find its rows early.
-            _ if equality(&conjunct.expr).is_none() && planner.is_searchable(&conjunct.expr) => INVERTED_SEARCH,
-            Some((column, _)) if fixed.contains(&column) && equality(&conjunct.expr).is_some() => 1.0,
-            Some((column, fraction)) => {
-                fixed.push(column);
-                fraction
-            }
-            None => guess(&conjunct.expr),
-        };
+    let filter = in_test_order(&open.clone().map(|at| conjuncts[at].clone()).collect::<Vec<_>>());
+    let mut further: Vec<usize> = open.filter(|at| !conjuncts[*at].is_implied && !access.used.contains(at)).collect();
+    further.sort_by_key(|at| conjuncts[*at].rank);
+    if !further.is_empty() {
+        // All paths must agree on the result, or an ordered scan under LIMIT would seem to find its rows early.
+        let all = planner.fraction(given, &[&access.used[..], &further[..]].concat());
+        let each = (all / planner.fraction(given, &access.used)).min(1.0).powf(1.0 / further.len() as f64);
         // Less than one row means that most lookups of a join find none.
-        cost = Cost { rows: cost.rows * fraction, ..cost.evaluating(conjunct.cost) };
+        cost = further
+            .iter()
+            .fold(cost, |cost, at| Cost { rows: cost.rows * each, ..cost.evaluating(conjuncts[*at].cost) });
     }
+    let analytics_surcharge = match access.method {
+        Method::Inverted(..) => {
+            planner.statistics.rows() * used.iter().fold(SEARCH_TEST, |time, own| time + own.cost.total)
+        }
+        _ => 0.0,
+    };
     let sorted = access.sorted;
-    Input { source: Source::Table(rel, shape.clone(), access, used), filter, cost, sorted }
+    Input { source: Source::Table(rel, shape.clone(), access, used), filter, cost, analytics_surcharge, sorted }
 }
 
 /// Estimates the rows that a call in FROM or in a select list returns.

@@ -38,6 +38,7 @@ pub(super) struct Goal<'g> {
 }
 
 /// The plan of a FROM and its WHERE.
+#[derive(Default)]
 pub(crate) struct JoinPath {
     /// The conjuncts that read none of the items, which are tested once.
     pub(crate) gate: Conjuncts,
@@ -49,6 +50,8 @@ pub(crate) struct JoinPath {
     pub(crate) sorted: usize,
     /// Whether it has at most one row.
     pub(super) is_single: bool,
+    /// The best plan that starts differently, in case the estimates of this one prove wrong.
+    pub(super) runner_up: Option<Box<JoinPath>>,
 }
 
 /// One input of a join.
@@ -59,7 +62,15 @@ pub(crate) struct Step {
     /// For a left join, the conjuncts that are tested after the null extension.
     pub(crate) left: Option<Conjuncts>,
     /// The cost for one outer row.
-    cost: Cost,
+    pub(crate) cost: Cost,
+}
+
+impl JoinPath {
+    /// Returns whether it is one scan of a table without a filter.
+    pub(super) fn is_plain_scan(&self) -> bool {
+        let [Step { input, buffer: None, .. }] = self.steps.as_slice() else { return false };
+        matches!(input.source, Source::Table(..)) && input.filter.is_empty() && self.last.is_empty()
+    }
 }
 
 impl Goal<'_> {
@@ -88,8 +99,13 @@ impl Planner<'_> {
             }
         }
         let mut path = search.best()?;
-        path.cost = gate.iter().fold(filtered(path.cost, &last, 1.0), |cost, test| cost.after(test.cost, true));
-        Ok(JoinPath { gate: in_test_order(&gate), last: in_test_order(&last), ..path })
+        let finish = |path: &mut JoinPath| {
+            path.cost = gate.iter().fold(filtered(path.cost, &last, 1.0), |cost, test| cost.after(test.cost, true));
+            (path.gate, path.last) = (in_test_order(&gate), in_test_order(&last));
+        };
+        finish(&mut path);
+        path.runner_up.as_deref_mut().into_iter().for_each(finish);
+        Ok(path)
     }
 }
 
@@ -117,25 +133,47 @@ impl JoinSearch<'_, '_> {
         starts.sort_by(|(_, a), (_, b)| {
             (a.input.sorted == 0).cmp(&(b.input.sorted == 0)).then(a.cost.rows.total_cmp(&b.cost.rows))
         });
-        let cost = Cost::of_rows(1.0);
-        let mut best =
-            JoinPath { gate: Vec::new(), steps: Vec::new(), last: Vec::new(), cost, sorted: 0, is_single: true };
+        if self.items.is_empty() {
+            let (cost, sorted) = (Cost::of_rows(1.0), self.goal.order.len());
+            return Ok(JoinPath { cost, sorted, is_single: true, ..JoinPath::default() });
+        }
+        self.planner.assumptions.count_alternatives(starts.len().max(self.items.len()));
+        let mut paths = Vec::new();
         for (at, first) in starts.into_iter().take(STARTS_MAX) {
-            let path = self.complete(at, first)?;
-            if best.steps.len() < path.steps.len() || self.weight(&path) < self.weight(&best) {
-                best = path;
-            }
+            paths.push(self.complete(at, first)?);
         }
-        if best.steps.len() < self.items.len() {
-            return Err(NotShort("a join without a valid order"));
-        }
+        paths.retain(|path| path.steps.len() == self.items.len());
+        paths.sort_by(|a, b| self.weight(a).total_cmp(&self.weight(b)));
+        let mut paths = paths.into_iter();
+        let mut best = paths.next().ok_or(NotShort("a join without a valid order"))?;
         best.sorted = if best.is_single { self.goal.order.len() } else { best.sorted };
+        if self.goal.loops <= 1.0 && self.planner.wants_fallback() && !self.is_predictable(&best) {
+            // A plan of the other kind is fast exactly where the best one is slow.
+            let candidates = paths.filter(|path| self.stops_early(path) || is_restricted(&path.steps[0].input));
+            best.runner_up =
+                candidates.min_by_key(|path| self.stops_early(path) == self.stops_early(&best)).map(Box::new);
+        }
         Ok(best)
     }
 
-    /// Returns the time of a path, including the sort and the limit of its consumer.
+    /// Returns the time of a path, including the sort and the limit of its consumer. The matching rows may come late,
+    /// so it assumes twice the limit.
     fn weight(&self, path: &JoinPath) -> f64 {
-        path.cost.sorted(self.goal.order.len(), path.sorted).limited(self.goal.limit).per_loop(self.goal.loops)
+        let limit = self.goal.limit.map(|limit| 2.0 * limit);
+        path.cost.sorted(self.goal.order.len(), path.sorted).limited(limit).per_loop(self.goal.loops)
+    }
+
+    /// Returns whether a path provides the order under a limit.
+    fn stops_early(&self, path: &JoinPath) -> bool {
+        path.sorted > 0 && self.goal.limit.is_some()
+    }
+
+    /// Returns whether the work of a path hardly depends on estimates.
+    fn is_predictable(&self, path: &JoinPath) -> bool {
+        let first = &path.steps[0].input;
+        first.is_single()
+            || matches!(&first.source, Source::Table(_, _, access, _) if access.is_nearest())
+            || path.is_plain_scan() && path.sorted == self.goal.order.len()
     }
 
     /// Returns whether an item can be joined to those in `placed`.
@@ -167,7 +205,7 @@ impl JoinSearch<'_, '_> {
     /// Joins the remaining items to a first one, always taking the one that adds the least work.
     fn complete(&mut self, at: usize, first: Step) -> Planned<JoinPath> {
         let (mut placed, cost, sorted, is_single) = (1 << at, first.cost, first.input.sorted, first.input.is_single());
-        let mut path = JoinPath { gate: Vec::new(), steps: vec![first], last: Vec::new(), cost, sorted, is_single };
+        let mut path = JoinPath { steps: vec![first], cost, sorted, is_single, ..JoinPath::default() };
         loop {
             let mut best: Option<(f64, usize, Step)> = None;
             for at in (0..self.items.len()).filter(|at| self.is_ready(*at, placed)).collect::<Vec<_>>() {
@@ -245,6 +283,15 @@ impl JoinSearch<'_, '_> {
         let input = self.planner.inputs(item, conjuncts, &Goal { loops, ..self.goal.unordered() })?.swap_remove(0);
         self.known.insert(key, input.clone());
         Ok(input)
+    }
+}
+
+/// Returns whether conditions reduce the rows of an input.
+fn is_restricted(input: &Input) -> bool {
+    match &input.source {
+        Source::Table(_, _, _, used) => !used.is_empty() || !input.filter.is_empty(),
+        Source::Partitions(scan) => !scan.pushed.is_empty(),
+        _ => true,
     }
 }
 

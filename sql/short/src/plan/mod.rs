@@ -1,11 +1,12 @@
 //! The planner. It estimates the alternatives for a bound statement and decides on access paths, join order and join
 //! methods; [`crate::build`] then turns the decisions into operators.
 //!
-//! A plan never depends on parameter values, so it can be cached by statement text.
+//! A plan is correct for all parameter values. Its [`assumptions`] tell for which values it is also fast.
 
 pub(crate) mod access;
+mod assumptions;
 pub(crate) mod conjunct;
-mod cost;
+pub(crate) mod cost;
 pub(crate) mod cte;
 mod from;
 pub(crate) mod input;
@@ -14,7 +15,9 @@ pub(crate) mod partitions;
 pub(crate) mod query;
 pub(crate) mod references;
 pub(crate) mod select;
+mod selectivity;
 mod single_row;
+pub(crate) mod system;
 mod terms;
 mod trigger_switches;
 
@@ -23,11 +26,15 @@ use std::fmt;
 use std::sync::Arc;
 
 use cairn_base::SpaceId;
-use cairn_sql_binder::tree::{Body, CteId, Expr, FromItem, Insert, OutputColumn, Query, Statement};
+use cairn_sql_binder::plan_tree::Estimate;
+use cairn_sql_binder::tree::{Body, CteId, Expr, FromItem, Insert, OutputColumn, Query, RelId, Statement};
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::schema::{Oid, Table};
+use cairn_sql_types::Datum;
+use cairn_sql_types::kernel::EvalContext;
 use rustc_hash::FxHashMap;
 
+use self::assumptions::{Assumption, Assumptions};
 pub(crate) use crate::api::NotShort;
 use crate::build::{self, Built, Profile, Rows};
 use crate::exec::OperatorPlan;
@@ -44,6 +51,9 @@ const DEPTH_MAX: usize = 160;
 
 /// The maximum number of queries and joins that are planned for one statement, including discarded alternatives.
 const LEVELS_MAX: usize = 40_000;
+
+/// The nesting up to which a query gets a fallback. Each such level plans its subqueries once more.
+const FALLBACK_DEPTH_MAX: usize = 8;
 
 /// The total rows of completely scanned tables up to which they count as small.
 const WALKED_MAX: u64 = 10_000;
@@ -62,6 +72,19 @@ pub struct PlanOptions {
     pub triggers_called: bool,
 }
 
+/// What the planner knows beyond the statement and the catalog.
+#[derive(Clone, Copy)]
+pub struct PlanInputs<'a> {
+    /// The statistics of tables.
+    pub statistics: &'a dyn Statistics,
+    /// The parameter values of the execution that needs the plan, if there is one.
+    pub params: Option<&'a [Datum]>,
+    /// The context in which operands are evaluated for estimates.
+    pub context: &'a EvalContext<'a>,
+    /// Whether the operators count their rows and time, for EXPLAIN ANALYZE.
+    pub is_measured: bool,
+}
+
 /// A planned statement. It can be executed repeatedly with the catalog version that it was planned for.
 pub struct ShortPlan {
     pub(crate) kind: Kind,
@@ -71,6 +94,7 @@ pub struct ShortPlan {
     profile: Profile,
     /// The statistics that it is based on.
     statistics: Vec<(Arc<Table>, Arc<TableStatistics>)>,
+    assumptions: Vec<Assumption>,
     pub(crate) explain: (Explain, Names),
 }
 
@@ -96,6 +120,30 @@ pub fn plan_with(
     statistics: &dyn Statistics,
 ) -> Result<ShortPlan, NotShort> {
     Planner { source: Some(statistics), ..Planner::new(catalog, options) }.statement(statement)
+}
+
+/// Like [`plan_with`], but estimates conditions by their values.
+pub fn plan_for(
+    statement: &Statement,
+    catalog: &Catalog,
+    options: PlanOptions,
+    inputs: PlanInputs<'_>,
+) -> Result<ShortPlan, NotShort> {
+    Planner::with_inputs(catalog, options, inputs).statement(statement)
+}
+
+/// Estimates the scan of a table under conditions that read only that table.
+pub fn estimate_scan(
+    table: &Arc<Table>,
+    conditions: &[&Expr],
+    catalog: &Catalog,
+    inputs: PlanInputs<'_>,
+) -> Option<Estimate> {
+    let planner = Planner::with_inputs(catalog, PlanOptions::default(), inputs);
+    let conjuncts = planner.conjuncts(conditions.iter().copied()).ok()?;
+    let rel = conjuncts.iter().find_map(|own| own.relations.first().copied()).unwrap_or(RelId(0));
+    let cost = planner.table_inputs(rel, table, &conjuncts, &[], None, &[]).first()?.cost;
+    Some(cost.into())
 }
 
 /// Plans an INSERT whose rows the caller supplies, ignoring the statement's own source.
@@ -137,6 +185,12 @@ impl ShortPlan {
     /// Returns the estimated time of an execution, in microseconds.
     pub fn estimated_micros(&self) -> f64 {
         self.profile.micros
+    }
+
+    /// Returns the microseconds that the analytics executor needs beyond its scans, because it lacks inverted indexes.
+    #[doc(hidden)]
+    pub fn analytics_surcharge(&self) -> f64 {
+        self.profile.analytics_surcharge
     }
 
     /// Returns the tables that it scans, each with the statistics that it is based on.
@@ -183,7 +237,11 @@ impl fmt::Debug for ShortPlan {
 pub(crate) struct Planner<'a> {
     pub(crate) catalog: &'a Catalog,
     pub(crate) options: PlanOptions,
+    pub(crate) is_measured: bool,
     source: Option<&'a dyn Statistics>,
+    assumptions: Assumptions<'a>,
+    /// Whether parts of the statement may run twice, or be abandoned.
+    is_repeatable: bool,
     shapes: RefCell<FxHashMap<Oid, Arc<TableShape>>>,
     statistics: RefCell<Vec<(Arc<Table>, Arc<TableStatistics>)>>,
     ctes: RefCell<FxHashMap<CteId, cte::CteUse>>,
@@ -202,11 +260,37 @@ impl Drop for Level<'_> {
 
 impl<'a> Planner<'a> {
     pub(crate) fn new(catalog: &'a Catalog, options: PlanOptions) -> Self {
-        let (shapes, statistics, ctes) = Default::default();
-        Self { catalog, options, source: None, shapes, statistics, ctes, depth: Cell::new(0), levels: Cell::new(0) }
+        let (assumptions, shapes, statistics, ctes, depth, levels) = Default::default();
+        Self {
+            catalog,
+            options,
+            is_measured: false,
+            source: None,
+            assumptions,
+            is_repeatable: false,
+            shapes,
+            statistics,
+            ctes,
+            depth,
+            levels,
+        }
     }
 
-    fn statement(self, statement: &Statement) -> Planned<ShortPlan> {
+    fn with_inputs(catalog: &'a Catalog, options: PlanOptions, inputs: PlanInputs<'a>) -> Self {
+        let PlanInputs { statistics, params, context, is_measured } = inputs;
+        let assumptions = Assumptions::new(params, context);
+        Self { source: Some(statistics), assumptions, is_measured, ..Self::new(catalog, options) }
+    }
+
+    /// Returns whether the current join should keep its second-best plan.
+    fn wants_fallback(&self) -> bool {
+        self.is_repeatable
+            && self.depth.get() <= FALLBACK_DEPTH_MAX
+            && self.statistics.borrow().iter().any(|(_, own)| own.row_count() >= access::LARGE_TABLE_ROWS)
+    }
+
+    fn statement(mut self, statement: &Statement) -> Planned<ShortPlan> {
+        self.is_repeatable = matches!(statement, Statement::Query(query) if is_repeatable(query));
         let mut names = Names::default();
         let single = if self.options.away { None } else { self.single_row(statement, &mut names) };
         let built = match (single, statement) {
@@ -235,7 +319,8 @@ impl<'a> Planner<'a> {
         let Built { kind, explain, profile, row_query } = built;
         let columns = statement.returned_columns().unwrap_or_default().to_vec();
         let (tables, statistics) = (self.shapes.into_inner().into_keys().collect(), self.statistics.into_inner());
-        ShortPlan { kind, columns, tables, row_query, profile, statistics, explain }
+        let assumptions = self.assumptions.finish(profile.micros);
+        ShortPlan { kind, columns, tables, row_query, profile, statistics, assumptions, explain }
     }
 
     /// Enters a nested query or join.
@@ -268,6 +353,17 @@ impl<'a> Planner<'a> {
         known.push((table.clone(), statistics.clone()));
         statistics
     }
+}
+
+/// Returns whether a query has no effects, no shared buffers and no rows that the session supplies.
+fn is_repeatable(query: &Query) -> bool {
+    let mut is_plain = !query
+        .any_expr(&mut |part| is_volatile_call(part) || part.needs_core() || part.needs_query() && !part.is_subquery());
+    query.for_each_query(&mut |inner| is_plain &= inner.locking.is_empty() && inner.with.iter().all(cte::is_inlined));
+    for_each_item(query, &mut |item| {
+        is_plain &= !matches!(item, FromItem::System { .. } | FromItem::Sequence { .. } | FromItem::File { .. });
+    });
+    is_plain
 }
 
 /// Calls `visit` for each FROM item of a query and of the queries nested in it.

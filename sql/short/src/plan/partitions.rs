@@ -108,7 +108,8 @@ impl Planner<'_> {
         let order = &order[..order.iter().take_while(is_column).count()];
         let (sample, visited) = (self.representative(table), self.partitions_visited(rel, table, &plain));
         let input = |of_sample: Rc<Input>| {
-            let Input { source: Source::Table(_, _, access, used), cost, sorted, .. } = Rc::into_inner(of_sample)?
+            let Input { source: Source::Table(_, _, access, used), cost, analytics_surcharge, sorted, .. } =
+                Rc::into_inner(of_sample)?
             else {
                 return None;
             };
@@ -138,10 +139,13 @@ impl Planner<'_> {
                 source: Source::Partitions(Box::new(scan)),
                 filter: in_test_order(&rest),
                 cost,
+                analytics_surcharge: analytics_surcharge * visited,
                 sorted,
             }))
         };
-        self.table_inputs(rel, &sample, &plain, order).into_iter().filter_map(input).collect()
+        let keys = table.partition_key().into_iter().flat_map(|key| key.columns.iter());
+        let keys: Vec<usize> = keys.filter_map(|key| key.column()).collect();
+        self.table_inputs(rel, &sample, &plain, order, None, &keys).into_iter().filter_map(input).collect()
     }
 
     /// Returns the largest of the first, a middle and the last partition. It must have the parent's column positions;

@@ -7,9 +7,10 @@
 use std::sync::Arc;
 
 use cairn_sql_binder::tree::{Body, Expr, FromItem, Query, RelId, SetKind, SortKey, Subquery};
-use cairn_sql_types::Datum;
+use cairn_sql_types::{Datum, TypeId};
 
-use super::cost::{BUFFER, Cost, LOOPS, UNKNOWN_ROWS};
+use super::assumptions::Subject;
+use super::cost::{BUFFER, Cost, ENTRY, LOOPS, UNKNOWN_ROWS};
 use super::input::{filtered, is_listed};
 use super::select::SelectPath;
 use super::{NotShort, Planned, Planner, for_each_item};
@@ -19,6 +20,9 @@ const EXTERNAL_QUERY: f64 = 1500.0;
 
 /// The rows of VALUES above which a query that can run in the analytics executor does so.
 const VALUES_ROWS_MAX: usize = 5_000;
+
+/// The factor by which a plan may exceed its estimate before its fallback starts.
+const OVERRUN_MAX: f64 = 10.0;
 
 /// What the consumer of a query wants.
 #[derive(Clone)]
@@ -44,10 +48,22 @@ pub(crate) struct QueryPath {
     /// The consumer's conditions that could not be pushed further, and the relation that they read.
     pub(crate) filter: (RelId, Vec<Expr>),
     pub(crate) cost: Cost,
+    /// The cost before LIMIT and the filter.
+    pub(crate) unlimited: Cost,
+    pub(crate) fallback: Option<Box<Fallback>>,
     /// The number of leading keys of the consumer's order by which it returns its rows.
-    pub(super) sorted: usize,
+    pub(crate) sorted: usize,
     /// Whether it has at most one row.
     pub(super) is_single: bool,
+}
+
+/// A second plan for a query, which starts if the first exceeds its estimate.
+pub(crate) struct Fallback {
+    pub(crate) path: QueryPath,
+    /// The order that the first plan provides to the consumer, and that this one must be sorted into.
+    pub(crate) order: Vec<SortKey>,
+    /// The time of the first plan after which this one starts.
+    pub(crate) micros: f64,
 }
 
 /// The decisions for a query's body.
@@ -56,8 +72,33 @@ pub(crate) enum BodyPath {
     Values,
     /// The paths of the [`operands`] of a set operation.
     Set(Vec<QueryPath>),
+    /// The paths of the operands of UNION ALL, and the order in which their rows are merged.
+    Merge(Vec<QueryPath>, Vec<SortKey>),
     /// The analytics executor runs the whole query.
     External(Arc<Query>),
+}
+
+impl QueryPath {
+    /// Creates a path without an order, a filter or a fallback.
+    pub(super) fn new(body: BodyPath, cost: Cost) -> Self {
+        let filter = (RelId(u32::MAX), Vec::new());
+        Self { body, filter, cost, unlimited: cost, fallback: None, sorted: 0, is_single: false }
+    }
+
+    /// Adds the costs of the query's ORDER BY, LIMIT and OFFSET.
+    fn add_order_and_limit(&mut self, query: &Query, limit: Option<f64>, offset: Option<f64>) {
+        self.unlimited = self.cost.sorted(query.order_by.len(), self.sorted);
+        let (all, offset) = (self.unlimited, offset.unwrap_or(0.0).min(self.unlimited.rows));
+        // A scan skips index entries without reading their rows.
+        let skips = matches!((&self.body, &query.body), (BodyPath::Select(path), Body::Select(select))
+            if path.join.is_plain_scan() && select.grouping.is_none() && self.sorted >= query.order_by.len());
+        let cost = match skips {
+            true => all.limited(limit).after(Cost::of_rows(offset), true),
+            false => all.limited(limit.map(|limit| limit + offset)),
+        };
+        let rows = (all.rows - offset).max(all.rows.min(1.0));
+        self.cost = Cost { rows: limit.map_or(rows, |limit| limit.min(rows)), ..cost };
+    }
 }
 
 impl Demand {
@@ -88,7 +129,7 @@ impl Planner<'_> {
         let (body, filter) =
             (BodyPath::External(Arc::new(subquery.query.clone())), (demand.rel, demand.conditions.clone()));
         let cost = Cost { once: EXTERNAL_QUERY, ..Cost::of_rows(UNKNOWN_ROWS) };
-        Ok(QueryPath { body, filter, cost, sorted: 0, is_single: false })
+        Ok(QueryPath { filter, ..QueryPath::new(body, cost) })
     }
 
     /// Plans a query.
@@ -97,7 +138,7 @@ impl Planner<'_> {
         let with = self.declare_ctes(&query.with)?;
         let is_barrier = query.admits_leakproof_conditions();
         let (limit, offset) =
-            (row_count(query.limit.as_ref()), row_count(query.offset.as_ref().filter(|_| !is_barrier)));
+            (self.row_count(query.limit.as_ref()), self.row_count(query.offset.as_ref().filter(|_| !is_barrier)));
         let mut inner = Demand { order: query.order_by.clone(), ..demand.clone() };
         let mut sorted = demand.order.iter().zip(&query.order_by).take_while(|(wanted, own)| wanted == own).count();
         let passes_order = query.order_by.is_empty() && limit.is_none() && offset.is_none();
@@ -121,8 +162,19 @@ impl Planner<'_> {
             sorted = path.sorted;
         }
         path.filter.1.extend(withheld);
-        let cost = path.cost.sorted(query.order_by.len(), path.sorted).limited(inner.limit.filter(|_| limit.is_some()));
-        let cost = filtered(cost, &self.conjuncts(&path.filter.1)?, cost.rows).after(with, true);
+        path.add_order_and_limit(query, limit, offset);
+        // Without an order, the plan decides which rows a page has, so it should not change between executions.
+        path.fallback
+            .take_if(|_| inner.order.is_empty() && (inner.limit.is_some() || offset.is_some()) && !demand.is_exists);
+        if let Some(fallback) = &mut path.fallback {
+            fallback.path.add_order_and_limit(query, limit, offset);
+            fallback.order = if passes_order { demand.order[..sorted].to_vec() } else { Vec::new() };
+            let micros =
+                |cost: Cost| cost.limited(demand.limit.filter(|_| sorted > 0 || demand.order.is_empty())).per_loop(1.0);
+            let second = fallback.path.cost.sorted(fallback.order.len(), fallback.path.sorted);
+            fallback.micros = (OVERRUN_MAX * micros(path.cost)).min(2.0 * micros(second));
+        }
+        let cost = filtered(path.cost, &self.conjuncts(&path.filter.1)?, path.cost.rows).after(with, true);
         Ok(QueryPath { cost, sorted, ..path })
     }
 
@@ -139,26 +191,56 @@ impl Planner<'_> {
                 for value in rows.iter().flatten().filter(|value| value.any(Expr::needs_query)) {
                     cost = cost.after(self.expression_cost(value)?, true);
                 }
-                Ok(QueryPath { body: BodyPath::Values, filter: unpushed, cost, sorted: 0, is_single: rows.len() == 1 })
+                Ok(QueryPath { filter: unpushed, is_single: rows.len() == 1, ..QueryPath::new(BodyPath::Values, cost) })
             }
             Body::SetOperation { kind, all, .. } => {
                 let (is_union, is_append) = (*kind == SetKind::Union, *kind == SetKind::Union && *all);
-                let each = Demand {
-                    conditions: if is_union { demand.conditions.clone() } else { Vec::new() },
-                    needed: demand.needed.clone().filter(|_| is_append),
-                    order: Vec::new(),
-                    limit: demand.limit.filter(|_| is_append && demand.order.is_empty()),
-                    is_exists: false,
-                    ..*demand
-                };
-                let paths = operands(query).into_iter().map(|operand| self.query(operand, &each));
-                let paths = paths.collect::<Planned<Vec<_>>>()?;
-                let cost = paths.iter().map(|path| path.cost).reduce(Cost::followed_by).unwrap_or_default();
-                let cost = cost.then(if is_append { 0.0 } else { BUFFER }, 1.0);
                 let filter = if is_union { (demand.rel, Vec::new()) } else { unpushed };
-                Ok(QueryPath { body: BodyPath::Set(paths), filter, cost, sorted: 0, is_single: false })
+                Ok(QueryPath { filter, ..self.set_operation(query, is_union, is_append, demand)? })
             }
         }
+    }
+
+    /// Plans a set operation. Under a limit, UNION ALL asks its operands for the order, and merges them if one has it.
+    fn set_operation(&self, query: &Query, is_union: bool, is_append: bool, demand: &Demand) -> Planned<QueryPath> {
+        let is_comparable = |key: &SortKey| query.columns[key.target].ty.id != TypeId::RECORD;
+        let limit = demand.limit.filter(|_| is_append && demand.order.iter().all(is_comparable));
+        let each = Demand {
+            conditions: if is_union { demand.conditions.clone() } else { Vec::new() },
+            needed: demand.needed.clone().filter(|_| is_append),
+            order: if limit.is_some() { demand.order.clone() } else { Vec::new() },
+            limit,
+            is_exists: false,
+            ..*demand
+        };
+        let paths = operands(query).into_iter().map(|operand| self.query(operand, &each));
+        let paths = paths.collect::<Planned<Vec<_>>>()?;
+        if paths.iter().any(|path| path.sorted > 0 && !path.is_single) {
+            let sorted = each.order.len();
+            let costs = paths.iter().map(|path| path.cost.sorted(sorted, path.sorted));
+            let cost = costs.fold(Cost::default(), |all, next| Cost {
+                startup: all.startup + next.startup,
+                ..all.followed_by(next)
+            });
+            return Ok(QueryPath {
+                sorted,
+                ..QueryPath::new(BodyPath::Merge(paths, each.order), cost.then(ENTRY, 1.0))
+            });
+        }
+        let cost = paths.iter().map(|path| path.cost).reduce(Cost::followed_by).unwrap_or_default();
+        Ok(QueryPath::new(BodyPath::Set(paths), cost.then(if is_append { 0.0 } else { BUFFER }, 1.0)))
+    }
+
+    /// Estimates the value of LIMIT or OFFSET.
+    fn row_count(&self, expr: Option<&Expr>) -> Option<f64> {
+        Some(match expr? {
+            Expr::Const(Datum::Int8(count), _) => (*count as f64).max(0.0),
+            Expr::Const(Datum::Null, _) => f64::from(u32::MAX),
+            other => self
+                .assumptions
+                .estimate(Subject::Count, &[other], 1.0)
+                .map_or(UNKNOWN_ROWS, |own| own.fraction.max(0.0)),
+        })
     }
 }
 
@@ -179,15 +261,6 @@ pub(crate) fn operands(mut query: &Query) -> Vec<&Query> {
     operands.push(query);
     operands.reverse();
     operands
-}
-
-/// Estimates the value of LIMIT or OFFSET.
-fn row_count(expr: Option<&Expr>) -> Option<f64> {
-    Some(match expr? {
-        Expr::Const(Datum::Int8(count), _) => (*count as f64).max(1.0),
-        Expr::Const(Datum::Null, _) => f64::from(u32::MAX),
-        _ => UNKNOWN_ROWS,
-    })
 }
 
 /// Returns whether a query reads a relation that only the analytics executor has, and can run there by itself.

@@ -11,7 +11,7 @@ use super::conjunct::{is_movable, is_volatile_call};
 use super::cost::{BUFFER, Cost, EXPRESSION};
 use super::input::result_rows;
 use super::join_order::{Goal, JoinPath};
-use super::query::{BodyPath, Demand, QueryPath};
+use super::query::{BodyPath, Demand, Fallback, QueryPath};
 use super::{Planned, Planner};
 
 /// The assumed number of rows in a group.
@@ -30,6 +30,8 @@ pub(crate) struct SelectPath {
     pub(crate) sorted: usize,
     /// Whether the join may not be read to its end.
     pub(crate) may_stop: bool,
+    /// The cost up to its aggregation.
+    pub(crate) grouped: Cost,
 }
 
 impl Planner<'_> {
@@ -54,8 +56,26 @@ impl Planner<'_> {
         let limit = demand.limit.filter(|_| !is_blocking).map(|limit| limit * rows_per_result);
         let columns = columns_read(select, &targets, &pushed);
         let goal = Goal { order: &order, limit, loops: demand.loops, columns: &columns };
-        let join = self.join(&select.from, self.conjuncts(select.filter.iter().chain(&pushed))?, &goal)?;
+        let mut join = self.join(&select.from, self.conjuncts(select.filter.iter().chain(&pushed))?, &goal)?;
+        let finish =
+            |join: JoinPath, targets: Vec<Expr>| self.above_join(select, join, targets, (&wanted, &group_keys), &goal);
+        let second = join.runner_up.take().map(|second| finish(*second, targets.clone())).transpose()?;
+        let path = finish(join, targets)?;
+        let uses_join = matches!(&path.body, BodyPath::Select(own) if own.extremes.is_none());
+        let fallback =
+            second.filter(|_| uses_join).map(|path| Box::new(Fallback { path, order: Vec::new(), micros: 0.0 }));
+        Ok(QueryPath { filter: (demand.rel, withheld), fallback, ..path })
+    }
 
+    /// Plans the steps above a join. `wanted` is the consumer's order, and `group_keys` come from [`join_order`].
+    fn above_join(
+        &self,
+        select: &Select,
+        join: JoinPath,
+        targets: Vec<Expr>,
+        (wanted, group_keys): (&[ExprSort], &[usize]),
+        goal: &Goal<'_>,
+    ) -> Planned<QueryPath> {
         let is_one_group = select.grouping.as_ref().is_some_and(|all| all.keys.is_empty() && all.sets.len() == 1);
         let is_single =
             (is_one_group || join.is_single && select.grouping.is_none()) && !targets.iter().any(Expr::returns_set);
@@ -69,35 +89,64 @@ impl Planner<'_> {
             // A set-returning sort key has several values for one joined row.
             None => wanted[..join.sorted].iter().take_while(|key| !key.expr.returns_set()).count(),
         };
-        let (mut cost, mut extremes) = (self.cost_above_join(select, &targets, &join)?, None);
+        let grouped = self.grouping_cost(select, &join)?;
+        let (mut cost, mut extremes) = (self.output_cost(select, &targets, grouped)?, None);
         if let Some(subqueries) = self::extremes(select).filter(|_| is_one_group) {
             let each = subqueries.iter().map(|subquery| self.expression_cost(subquery)).collect::<Planned<Vec<_>>>()?;
             let all = each.into_iter().fold(Cost::of_rows(1.0), |all, one| all.after(one, true));
-            if all.per_loop(demand.loops) < cost.per_loop(demand.loops) {
+            self.assumptions.count_alternatives(2);
+            if all.per_loop(goal.loops) < cost.per_loop(goal.loops) {
                 (cost, extremes) = (all, Some(subqueries));
             }
         }
-        let may_stop = limit.is_some() && (order.is_empty() || join.sorted > 0);
-        let body = BodyPath::Select(Box::new(SelectPath { join, extremes, sorted_keys, targets, sorted, may_stop }));
-        Ok(QueryPath { body, filter: (demand.rel, withheld), cost, sorted, is_single })
+        let may_stop = goal.limit.is_some() && (goal.order.is_empty() || join.sorted > 0);
+        let body =
+            BodyPath::Select(Box::new(SelectPath { join, extremes, sorted_keys, targets, sorted, may_stop, grouped }));
+        Ok(QueryPath { sorted, is_single, ..QueryPath::new(body, cost) })
     }
 
-    fn cost_above_join(&self, select: &Select, targets: &[Expr], join: &JoinPath) -> Planned<Cost> {
+    fn grouping_cost(&self, select: &Select, join: &JoinPath) -> Planned<Cost> {
         let evaluate = |cost: Cost, expr: &Expr| Ok(cost.evaluating(self.expression_cost(expr)?));
         let mut cost = join.cost;
         if let Some(Grouping { keys, sets, aggregates, .. }) = &select.grouping {
             cost = keys.iter().chain(aggregates.iter().flat_map(|call| &call.args)).try_fold(cost, evaluate)?;
             let buffered = aggregates.iter().filter(|call| call.distinct || !call.order_by.is_empty()).count();
             let time = EXPRESSION * (aggregates.len() + 2 * keys.len()) as f64 + 2.0 * BUFFER * buffered as f64;
-            cost = cost.then(time * sets.len() as f64, if keys.is_empty() { 0.0 } else { 1.0 / GROUP_ROWS });
+            let fraction = self.distinct_fraction(select, keys, cost.rows).unwrap_or(1.0 / GROUP_ROWS);
+            cost = cost.then(time * sets.len() as f64, fraction);
             cost = if join.sorted > 0 && !keys.is_empty() { cost } else { cost.blocking() };
             cost = select.having.iter().try_fold(cost, evaluate)?;
         }
+        Ok(cost)
+    }
+
+    /// Estimates the fraction of `rows` that differ in these expressions, if all are sampled columns.
+    fn distinct_fraction(&self, select: &Select, exprs: &[Expr], rows: f64) -> Option<f64> {
+        let distinct = |expr: &Expr| {
+            let Expr::Column(rel, column, _) = expr else { return None };
+            let mut found = None;
+            for item in &select.from {
+                item.walk(&mut |item| found = found.or(Some(item).filter(|item| item.relation() == Some(*rel))));
+            }
+            let Some(FromItem::Table { table, .. }) = found else { return None };
+            let statistics = (!table.is_partitioned()).then(|| self.statistics(table))?;
+            Some(statistics.sample.as_ref()?.column(table, *column)?.distinct())
+        };
+        Some((exprs.iter().map(distinct).product::<Option<f64>>()? / rows.max(1.0)).min(1.0))
+    }
+
+    /// Adds the windows, the select list and DISTINCT.
+    fn output_cost(&self, select: &Select, targets: &[Expr], mut cost: Cost) -> Planned<Cost> {
+        let evaluate = |cost: Cost, expr: &Expr| Ok(cost.evaluating(self.expression_cost(expr)?));
         for _ in &select.windows {
             cost = cost.sorted(1, 0).then(BUFFER, 1.0).blocking();
         }
         cost = targets.iter().try_fold(cost, evaluate)?.then(0.0, targets.iter().map(result_rows).fold(1.0, f64::max));
-        Ok(if select.distinct == Distinct::No { cost } else { cost.then(BUFFER, 0.5) })
+        Ok(match select.distinct {
+            Distinct::No => cost,
+            Distinct::All => cost.then(BUFFER, self.distinct_fraction(select, targets, cost.rows).unwrap_or(0.5)),
+            Distinct::On(_) => cost.then(BUFFER, 0.5),
+        })
     }
 }
 

@@ -8,6 +8,7 @@ use cairn_sql_catalog::trigger::Event;
 use cairn_txn::LockMode;
 
 use super::access::{Access, AccessPlanner, Method, Restrictions};
+use super::cost::Cost;
 use super::references::{Check, compile_checks, lock_for};
 use super::{Kind, Planner, WriteSchema, is_volatile};
 use crate::build::{column_read_set, row_locks};
@@ -83,7 +84,7 @@ impl Planner<'_> {
                 let [row] = rows.as_slice() else { return None };
                 let values = super::inserted_values(insert, row);
                 let written = Written { table, rel: *rel, event: Event::Insert, values, checks, returning };
-                (written, SingleChange::Insert, Explain::new("Result"))
+                (written, SingleChange::Insert, Explain::new("Result").estimated(Cost::of_rows(1.0)))
             }
             Statement::Update(update) if update.from.is_empty() && update.with.is_empty() => {
                 let (table, rel, checks, returning) = (&update.table, update.rel, &update.checks, &update.returning);
@@ -110,7 +111,7 @@ impl Planner<'_> {
 
     fn single_write(&self, written: Written<'_>, change: SingleChange) -> Option<SingleWrite> {
         let Written { table, rel, event, values, checks, returning } = written;
-        if table.is_partitioned() {
+        if table.is_partitioned() || !table.clusters.is_empty() {
             return None;
         }
         let schema = self.write_schema(table, event != Event::Insert).ok()?;
@@ -187,6 +188,7 @@ impl Planner<'_> {
         let rest = || (0..conjuncts.len()).filter(|at| !used.contains(at)).map(|at| conjuncts[at]);
         names.add_table(rel, alias, table);
         let explain = Explain::scan(&shape, alias, scan)
+            .estimated(access.cost)
             .with("Index Cond", used.iter().map(|at| conjuncts[*at]))
             .with("Filter", rest());
         Some((

@@ -1,0 +1,210 @@
+//! Selectivity: the fraction of a table's rows that satisfy some conjuncts.
+//!
+//! The terms on one column are estimated together. Those that many sampled rows satisfy are then counted jointly in the
+//! sample, and all other conditions are assumed to be independent.
+
+use std::sync::Arc;
+
+use cairn_sql_binder::tree::Expr;
+use cairn_sql_types::comparison::Comparison;
+use cairn_sql_types::{Datum, operators};
+
+use super::ShortPlan;
+use super::access::{AccessPlanner, CLOSED_RANGE, INVERTED_SEARCH, OPEN_RANGE, Restrictions};
+use super::assumptions::{Subject, is_constant};
+use super::conjunct::{equal, equality};
+use super::cost::UNKNOWN_ROWS;
+use super::input::guess;
+use super::terms::{Term, Test};
+use crate::inverted::{Search, find_search};
+use crate::statistics::column::{ColumnSample, ColumnTest, LIST_VALUES_MAX, SIGNIFICANT, Selection};
+
+/// The least fraction of one condition, which keeps ratios of fractions defined.
+const FRACTION_MIN: f64 = 1e-12;
+
+/// The selections of several columns.
+pub(super) type Selections = Vec<(usize, Selection)>;
+
+impl AccessPlanner<'_> {
+    /// Estimates the fraction of the rows that satisfy the conjuncts at these positions.
+    pub(super) fn fraction(&self, given: Restrictions<'_, '_>, positions: &[usize]) -> f64 {
+        let (mut terms, mut others) = (Vec::new(), 1.0);
+        for at in positions {
+            let (expr, term) = (given.conjuncts[*at], self.term(given, *at));
+            let is_exact = term.as_ref().is_some_and(|term| !matches!(term.test, Test::Like(_)));
+            let searched = if is_exact { None } else { self.searched_fraction(expr) };
+            match (searched, term) {
+                (Some(fraction), _) => others *= fraction,
+                (None, Some(term)) => terms.push(term),
+                (None, None) => others *= self.condition_fraction(expr).clamp(FRACTION_MIN, 1.0),
+            }
+        }
+        (others * self.joint_fraction(&self.selections(terms, given))).max(f64::MIN_POSITIVE)
+    }
+
+    /// Returns the conjunct at this position as a term on the column that it names.
+    pub(super) fn term<'e>(&self, given: Restrictions<'_, 'e>, at: usize) -> Option<Term<'e>> {
+        let term = self.finder.terms(&given.conjuncts[at..=at]).into_iter().next()?;
+        Some(Term { conjunct: at, ..term })
+    }
+
+    /// Estimates a condition that an inverted index supports.
+    fn searched_fraction(&self, condition: &Expr) -> Option<f64> {
+        let (search, operands) =
+            find_search(self.shape, self.rel, &[condition], &|operand| self.finder.has_value(operand))?;
+        Some(self.search_fraction(&Arc::new(search), &operands))
+    }
+
+    /// Estimates the fraction of the rows that a search of inverted indexes returns.
+    pub(super) fn search_fraction(&self, search: &Arc<Search>, operands: &[Expr]) -> f64 {
+        let subject = self.statistics.sample.clone().map(|sample| Subject::Search(sample, search.clone()));
+        let found = subject.and_then(|subject| self.estimate(subject, &operands.iter().collect::<Vec<_>>()));
+        found.map_or(INVERTED_SEARCH, |found| found.fraction.max(1.0 / self.statistics.rows()))
+    }
+
+    /// Estimates a condition that is not a term.
+    fn condition_fraction(&self, condition: &Expr) -> f64 {
+        let all = |expr: &Expr| {
+            let conjuncts = expr.conjuncts();
+            self.fraction(Restrictions { conjuncts: &conjuncts, set_sizes: &[] }, &Vec::from_iter(0..conjuncts.len()))
+        };
+        match condition {
+            _ if self.statistics.sample.is_none() || condition.any(Expr::is_subquery) => guess(condition),
+            Expr::Const(value, _) => f64::from(u8::from(matches!(value, Datum::Bool(true)))),
+            Expr::Or(arms) if arms.len() <= LIST_VALUES_MAX => {
+                1.0 - arms.iter().map(|arm| 1.0 - all(arm)).product::<f64>()
+            }
+            Expr::Not(arg) => 1.0 - all(arg),
+            _ => match opposite(condition) {
+                Some((opposite, strict)) => {
+                    let sample = strict.and_then(|operand| self.column_sample(self.finder.column(operand)?.0));
+                    1.0 - all(&opposite) - sample.map_or(0.0, |sample| sample.null_fraction())
+                }
+                None if equality(condition).is_some() => CLOSED_RANGE,
+                None => guess(condition),
+            },
+        }
+    }
+
+    /// Estimates the terms of each column.
+    pub(super) fn selections(&self, mut terms: Vec<Term<'_>>, given: Restrictions<'_, '_>) -> Selections {
+        terms.sort_by_key(|term| term.column);
+        let select = |terms: &[Term<'_>]| {
+            // A second condition on a column with an equality is usually implied by it.
+            let equalities = terms.iter().filter_map(|term| self.select_equal(term, given));
+            let found =
+                equalities.min_by(|a, b| a.fraction.total_cmp(&b.fraction)).unwrap_or_else(|| self.select_range(terms));
+            (terms[0].column, Selection { fraction: found.fraction.clamp(FRACTION_MIN, 1.0), ..found })
+        };
+        terms.chunk_by(|a, b| a.column == b.column).map(select).collect()
+    }
+
+    fn select_equal(&self, term: &Term<'_>, given: Restrictions<'_, '_>) -> Option<Selection> {
+        let (column, sample) = (term.column, self.column_sample(term.column));
+        let average =
+            sample.map_or_else(|| self.statistics.equal_fraction(self.shape, column), |own| own.average_fraction());
+        let set_size = given.set_sizes.get(term.conjunct).copied().unwrap_or(UNKNOWN_ROWS);
+        let (operands, count): (Vec<&Expr>, usize) = match &term.test {
+            Test::Equal(value) => (vec![&**value], 1),
+            Test::OneOf(values) => (values.iter().take(LIST_VALUES_MAX).map(|value| &**value).collect(), values.len()),
+            Test::InArray(array) => {
+                return Some(self.select(column, ColumnTest::InArray, &[*array], average * set_size));
+            }
+            Test::InRows(..) => return Some(Selection::of_fraction(average * set_size)),
+            Test::IsNull => return Some(self.select(column, ColumnTest::IsNull, &[], average.max(0.1))),
+            _ => return None,
+        };
+        // Executions need not look at a parameter if all of its values are about equally frequent.
+        let matters = sample.is_some_and(|own| own.is_skewed(ShortPlan::DEVIATION_MAX))
+            || operands.iter().copied().all(is_constant);
+        let default = average * count as f64;
+        Some(if matters {
+            self.select(column, ColumnTest::OneOf(count), &operands, default)
+        } else {
+            Selection::of_fraction(default)
+        })
+    }
+
+    /// Estimates the terms of a column that has no equality.
+    fn select_range(&self, terms: &[Term<'_>]) -> Selection {
+        let (mut lower, mut upper, mut pattern) = (None, None, None);
+        for term in terms {
+            let (comparison, value) = match &term.test {
+                Test::Range(comparison, value) => (*comparison, *value),
+                Test::RowRange(Comparison::Less, bounds) => (Comparison::LessEqual, bounds[0].1),
+                Test::RowRange(_, bounds) => (Comparison::GreaterEqual, bounds[0].1),
+                Test::Like(own) => {
+                    pattern = Some(*own);
+                    continue;
+                }
+                _ => continue,
+            };
+            let end =
+                if matches!(comparison, Comparison::Less | Comparison::LessEqual) { &mut upper } else { &mut lower };
+            end.get_or_insert((value, matches!(comparison, Comparison::LessEqual | Comparison::GreaterEqual)));
+        }
+        let operands: Vec<&Expr> = lower.into_iter().chain(upper).map(|(value, _)| value).collect();
+        let (column, range) = (terms[0].column, ColumnTest::Range(lower.map(|own| own.1), upper.map(|own| own.1)));
+        match (operands.len(), pattern) {
+            (0, None) => self.select(column, ColumnTest::NotNull, &[], 0.9),
+            (0, Some(pattern)) => self.select(column, ColumnTest::Like, &[pattern], CLOSED_RANGE),
+            (1, _) => self.select(column, range, &operands, OPEN_RANGE),
+            _ => self.select(column, range, &operands, CLOSED_RANGE),
+        }
+    }
+
+    /// Estimates a test by the column's sample, or else as the fraction `default`.
+    fn select(&self, column: usize, test: ColumnTest, operands: &[&Expr], default: f64) -> Selection {
+        let subject = self.column_sample(column).map(|sample| Subject::Column(sample.clone(), test));
+        subject.and_then(|subject| self.estimate(subject, operands)).unwrap_or_else(|| Selection::of_fraction(default))
+    }
+
+    fn estimate(&self, subject: Subject, operands: &[&Expr]) -> Option<Selection> {
+        self.assumptions?.estimate(subject, operands, self.statistics.rows())
+    }
+
+    fn column_sample(&self, column: usize) -> Option<&Arc<ColumnSample>> {
+        self.statistics.sample.as_ref()?.column(&self.shape.table, column).filter(|_| !self.unsampled.contains(&column))
+    }
+
+    /// Estimates the fraction of the rows that are in all selections.
+    pub(super) fn joint_fraction(&self, selections: &[(usize, Selection)]) -> f64 {
+        let (mut counted, mut independent) = (Vec::new(), 1.0);
+        for (column, selection) in selections {
+            match self.column_sample(*column).filter(|_| !selection.ranks.is_empty()) {
+                Some(sample) => counted.push((sample.ranks.as_slice(), selection)),
+                None => independent *= selection.fraction,
+            }
+        }
+        counted.sort_by(|a, b| a.1.fraction.total_cmp(&b.1.fraction));
+        let product: f64 = counted.iter().map(|(_, selection)| selection.fraction).product();
+        let [(ranks, rarest), _, ..] = counted[..] else { return independent * product };
+        let has = |selection: &Selection, rank: u16| selection.ranks.iter().any(|range| range.contains(&rank));
+        let candidates = (0..ranks.len()).filter(|row| has(rarest, ranks[*row]));
+        let rows = candidates.filter(|row| counted[1..].iter().all(|(ranks, own)| has(own, ranks[*row]))).count();
+        let joint = match rows {
+            SIGNIFICANT.. => rarest.fraction.min(rows as f64 / ranks.len() as f64),
+            _ => product.min((rows + 1) as f64 / ranks.len() as f64),
+        };
+        independent * joint
+    }
+}
+
+/// Returns the condition that a negative one denies, and the operand whose NULL fails both.
+fn opposite(condition: &Expr) -> Option<(Expr, Option<&Expr>)> {
+    match condition {
+        Expr::Call { function, args, .. } => {
+            let [left, right] = args.as_slice() else { return None };
+            let is_unequal = operators::by_name("<>").iter().any(|operator| operator.function.oid == function.oid);
+            if is_unequal { Some((equal(left, right)?, Some(left))) } else { None }
+        }
+        Expr::InList { arg, list, equal, negated: true } => {
+            Some((Expr::InList { arg: arg.clone(), list: list.clone(), equal, negated: false }, Some(&**arg)))
+        }
+        Expr::Distinct { left, right, negated: false, .. } => Some((equal(left, right)?, None)),
+        Expr::IsBool { arg, value, negated: true } => {
+            Some((Expr::IsBool { arg: arg.clone(), value: *value, negated: false }, None))
+        }
+        _ => None,
+    }
+}

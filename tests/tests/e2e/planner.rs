@@ -1,0 +1,180 @@
+//! The planner on skewed and correlated data: its estimates, the rows that its plans read, EXPLAIN and `pg_stats`.
+
+use cairn_tests::{Client, ENGINES, Server, eventually};
+use serde_json::Value;
+
+/// Creates 10,000 tickets. Queue 1 has 80 % of them, a city determines its country, and the oldest 3 % are archived.
+fn create_tickets(client: &mut Client, engine: &str) {
+    client.ok(&format!(
+        "drop table if exists ticket;
+         create table ticket (id int primary key, queue int, state text, at int, city int, country int, note text,
+             tags int[]) using {engine};
+         insert into ticket select i, case when i % 10 < 8 then 1 else 2 + i % 499 end,
+             case when i <= 300 then 'archived' else 'open' end, 3 * i, i % 14, i % 7,
+             case when i % 4 > 0 then 'x' end, array[case when i % 2 = 0 then 0 else i end]
+         from generate_series(1, 10000) i;
+         create index on ticket (queue); create index on ticket (state); create index on ticket (at);
+         create index on ticket using gin (tags)"
+    ));
+}
+
+fn plan(client: &mut Client, options: &str, query: &str) -> Value {
+    let text = client.ok(&format!("explain (format json{options}) {query}"));
+    serde_json::from_str::<Value>(text.value()).expect("valid JSON")[0]["Plan"].take()
+}
+
+fn estimate(client: &mut Client, query: &str) -> f64 {
+    plan(client, "", query)["Plan Rows"].as_f64().expect("an estimate")
+}
+
+/// Returns the answer to a query, and the number of rows that it has read.
+fn counted(client: &mut Client, query: &str) -> (String, u64) {
+    let read = |client: &mut Client| {
+        let count = client.ok("select seq_tup_read + idx_tup_fetch from pg_stat_user_tables where relname = 'ticket'");
+        count.value().parse::<u64>().expect("a count")
+    };
+    let (before, answer) = (read(client), client.ok(query).text());
+    (answer, read(client) - before)
+}
+
+/// Asserts that a query reads at most this many rows, and that it has the same answer on all executors.
+fn assert_reads(client: &mut Client, query: &str, most: u64) {
+    let (answer, read) = counted(client, query);
+    assert!(read <= most, "{query} read {read} rows: {}", client.ok(&format!("explain analyze {query}")).text());
+    for executor in ["analytics", "stepwise"] {
+        client.ok(&format!("set cairn.executor = {executor}"));
+        assert_eq!(client.ok(query).text(), answer, "{executor}: {query}");
+    }
+    client.ok("set cairn.executor = short");
+}
+
+fn check_estimates(client: &mut Client) {
+    for condition in [
+        "queue = 1",
+        "queue = 77",
+        "queue in (5, 6, 7, 8)",
+        "state <> 'a = b AND c = d'",
+        "state like 'arch%'",
+        "id < 10",
+        "at between 3000 and 3300",
+        "note is null",
+        "note <> 'y'",
+        "city = 3 and country = 3",
+        "city = 3 and country = 4",
+        "state = 'archived' and at < 900",
+        "city = 1 or note is null",
+        "tags @> '{0}'",
+        "tags @> '{77}'",
+    ] {
+        let rows: f64 =
+            client.ok(&format!("select count(*) from ticket where {condition}")).value().parse().expect("a count");
+        let estimated = estimate(client, &format!("select * from ticket where {condition}"));
+        assert!((estimated - rows).abs() <= 10.0 + rows / 2.0, "{condition}: {estimated} for {rows}");
+    }
+    assert_eq!(estimate(client, "select * from ticket"), 10_000.0);
+    assert_eq!(estimate(client, "select city, count(*) from ticket group by city"), 14.0);
+}
+
+fn check_plans_follow_values(client: &mut Client) {
+    client.ok("deallocate all; prepare page (int) as select id from ticket where queue = $1 order by at desc limit 10");
+    for queue in [1, 77, 1, 78] {
+        assert_reads(client, &format!("select id from ticket where queue = {queue} order by at desc limit 10"), 30);
+        assert_reads(client, &format!("execute page ({queue})"), 30);
+    }
+    for tag in [77, 0] {
+        assert_reads(client, &format!("select id from ticket where tags @> '{{{tag}}}' order by at desc limit 10"), 30);
+    }
+    for (queue, at) in [(1, 60), (77, 29_000)] {
+        assert_reads(client, &format!("select count(*) from ticket where queue = {queue} and at < {at}"), 30);
+    }
+}
+
+fn check_union_all(client: &mut Client) {
+    let union = "select at from ticket where queue = 1 union all select id from ticket \
+                 union all select city from ticket where queue = 77 union all values (null::int), (4)";
+    for tail in ["order by 1 desc limit 12", "order by 1 limit 9 offset 3", "order by 1 fetch first 5 rows with ties"] {
+        assert_reads(client, &format!("{union} {tail}"), 50);
+        assert_reads(client, &format!("select * from ({union}) feed {tail}"), 50);
+    }
+}
+
+/// The archived tickets are frequent enough for an ordered scan, but come last in its order.
+fn check_fallback(client: &mut Client) {
+    let query = "select id from ticket where state = 'archived' order by at desc limit 2";
+    assert!(client.ok(&format!("explain analyze {query}")).text().contains("Fallback"));
+    let (first, second) = (counted(client, query), counted(client, query));
+    assert_eq!((first.0.as_str(), second.0.as_str()), ("300;299", "300;299"));
+    assert!(second.1 < first.1 && first.1 < 4_000, "{first:?}, {second:?}");
+    // The ordered scan now finds one row before it loses.
+    client.ok("update ticket set state = 'archived' where id = 9999");
+    assert_reads(client, query, 4_000);
+    assert_reads(
+        client,
+        "select id from (select * from ticket where state = 'archived') t order by at desc limit 2",
+        4_000,
+    );
+    assert_reads(client, "select max(at) from ticket where state = 'archived' and id <> 9999", 4_000);
+}
+
+#[test]
+fn plans_follow_skewed_and_correlated_values() {
+    let server = Server::start(&[]);
+    for engine in ENGINES {
+        let mut client = server.connect();
+        create_tickets(&mut client, engine);
+        client.ok("analyze ticket");
+        check_estimates(&mut client);
+        client.ok("set cairn.executor = short");
+        check_plans_follow_values(&mut client);
+        check_union_all(&mut client);
+        check_fallback(&mut client);
+    }
+}
+
+#[test]
+fn a_table_in_use_is_sampled_without_analyze() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    client.ok("create table t as select i as id, greatest(i, 2700) as n from generate_series(1, 3000) i");
+    eventually(60, "the table is sampled", || estimate(&mut client, "select * from t where n = 2700") > 2_500.0);
+    assert_eq!(client.ok("select most_common_vals from pg_stats where attname = 'n'").text(), "{2700}");
+}
+
+#[test]
+fn explain_keeps_names_whole_and_measures_each_operator() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    client.ok(r#"create table "order items" as select i as id, 'x' as s from generate_series(1, 500) i"#);
+    client.ok("analyze");
+    let query = "select * from \"order items\" o where id <= 40 and s <> 'a\nb' order by id limit 3";
+    let limit = plan(&mut client, ", analyze", query);
+    let scan = &limit["Plans"][0]["Plans"][0];
+    assert!(scan["Relation Name"] == "order items" && scan["Alias"] == "o", "{limit}");
+    assert!(scan["Plan Rows"] == 40 && scan["Actual Rows"] == 40 && limit["Actual Rows"] == 3, "{limit}");
+    assert!(client.ok(&format!("explain {query}")).text().contains("Seq Scan on \"order items\" o  (cost="));
+    client.ok("set cairn.executor = analytics");
+    let count = plan(&mut client, "", "select count(*) from \"order items\" where id <= 40");
+    assert!(count["Plans"][0]["Relation Name"] == "order items" && count["Plans"][0]["Plan Rows"] == 40, "{count}");
+}
+
+#[test]
+fn pg_stats_shows_only_what_a_role_may_read() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    client.ok("create table t (id int primary key, s text); create role reader;
+         insert into t values (1, 'a b'), (2, 'a b'), (3, 'c'), (4, 'd'), (5, null)");
+    client.ok("analyze t");
+    let all = "select attname, null_frac, n_distinct, coalesce(most_common_vals::text, '-'), \
+               coalesce(most_common_freqs::text, '-'), histogram_bounds, correlation from pg_stats order by 1";
+    assert_eq!(client.ok(all).text(), r#"id,0,-1,-,-,{1,2,3,4,5},1;s,0.2,-0.6,{"a b"},{0.4},{c,d},1"#);
+    for (change, visible) in [
+        ("grant insert on t to reader", ""),
+        ("grant select (id) on t to reader", "id"),
+        ("grant select on t to reader", "id;s"),
+        ("alter table t enable row level security", ""),
+        ("alter role reader bypassrls", "id;s"),
+    ] {
+        client.ok(&format!("reset role; {change}; set role reader"));
+        assert_eq!(client.ok("select attname from pg_stats order by 1").text(), visible, "{change}");
+    }
+}
