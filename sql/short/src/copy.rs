@@ -106,7 +106,8 @@ impl CopyPlan {
         &self.plan
     }
 
-    /// Inserts a batch that fires no trigger and calls no routine. After a [`Stop`] other than an error, the caller waits and inserts the whole batch again.
+    /// Inserts a batch that fires no trigger and calls no routine. After a [`Stop`] other than an error, the caller
+    /// continues with the same batch.
     pub fn insert(&self, context: &mut ExecContext<'_>, rows: &[Vec<Datum>]) -> Result<Done, Stop> {
         self.plan.execute_with_rows(context, rows, &mut NoRows)
     }

@@ -60,7 +60,9 @@ fn copy_inserts_in_input_order_in_every_format() {
         assert_eq!(client.ok(&format!("copy t (id, day, mood, note) from {file} where id > 10")).tag, "COPY 2990");
         let equal = "select count(*) from (table t intersect select *, id - 10 from source) s";
         assert_eq!(client.ok(equal).value(), "2990", "{format}");
-        client.ok("drop table t");
+        client.ok("create domain small as int check (value < 2500); alter table t drop id, add id small");
+        assert_eq!(client.err(&format!("copy t (id, day, mood, note) from {file}")), "23514", "{format}");
+        client.ok("drop table t; drop domain small");
     }
 }
 

@@ -20,8 +20,8 @@ pub(crate) struct Batch {
     pub(crate) lines: Vec<(u64, Range<usize>)>,
 }
 
-/// Inserts a batch. Each batch restarts separately, so that a wait does not lose earlier lines. `text` returns an
-/// input line for error messages.
+/// Inserts a batch. It resumes after a time slice or a fetch. After another wait, only this batch restarts. `text`
+/// returns an input line for error messages.
 pub(crate) async fn insert_batch(
     backend: &mut Backend,
     target: &mut CopyTarget,
@@ -35,21 +35,43 @@ pub(crate) async fn insert_batch(
     if !matches!(target.insertion, Insertion::Direct) {
         return Box::pin(nested::insert_batch(backend, target, &batch.rows, deadline)).await;
     }
-    backend.begin_statement()?;
+    begin_batch(backend)?;
     let (columns, rows) = super::computed::for_shards(&target.table, target.plan.columns(), &batch.rows);
     if backend.remote.insert_copied_rows_remotely(backend, &target.table, &columns, &rows, deadline).await? {
         return Ok(());
     }
+    let mut suspended = None;
     loop {
-        let done = backend.run_on_core(|exec, _| target.plan.insert(exec, &batch.rows), &[]);
+        let (done, execution) = backend.run_on_core(
+            |exec, _| {
+                (exec.limits.rows_per_turn, exec.scratch.execution) = (Some(usize::MAX), suspended.take());
+                (target.plan.insert(exec, &batch.rows), exec.scratch.execution.take())
+            },
+            &[],
+        );
         match done {
             Ok(_) => break,
             Err(Stop::Error(error)) => return Err(locate_copy_error(backend, error, target, batch, text).into()),
+            Err(stop @ (Stop::Pause | Stop::Fetch(_))) if execution.is_some() => {
+                backend.resolve_stop(stop, deadline).await?;
+                backend.yield_and_check(deadline).await?;
+                suspended = execution;
+            }
             Err(stop) => backend.wait_and_restart(stop, deadline).await?,
         }
     }
     spaces::maybe_switch_spaces(backend, target, deadline).await?;
     Ok(bulk_load::maybe_flush_bulk_load(backend, deadline).await?)
+}
+
+/// Starts the statement of a batch. The cross-shard constraint checks of the whole COPY remain pending.
+pub(super) fn begin_batch(backend: &mut Backend) -> Result<(), SqlError> {
+    let pending = backend.remote.has_unchecked_changes(backend).then(|| backend.remote.suspend_statement(backend));
+    backend.begin_statement()?;
+    if let Some(pending) = pending {
+        backend.remote.continue_statement(backend, pending);
+    }
+    Ok(())
 }
 
 /// Completes a COPY FROM whose input has ended after `copied` rows, and returns its command tag.

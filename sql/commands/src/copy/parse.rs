@@ -88,10 +88,7 @@ impl Parser {
         let mut row = Vec::with_capacity(self.columns.len());
         for (at, (field, column)) in fields.iter().map(Option::as_deref).zip(&self.columns).enumerate() {
             let value = field.map_or(Ok(Datum::Null), |text| parse_field(context, column.ty, text));
-            let allowed = match column.domain {
-                Some(domain) => value.and_then(|value| context.host.check_domain(domain, value, context)),
-                None => value,
-            };
+            let allowed = value.and_then(|value| check_domain(column, value, context));
             let shown = || field.map_or("null input".into(), |text| format!("\"{}\"", excerpt(text)));
             row.push(allowed.map_err(|error| error.within(|| format!("{}: {}", self.place(line, Some(at)), shown())))?);
         }
@@ -102,12 +99,11 @@ impl Parser {
         let mut row = Vec::with_capacity(self.columns.len());
         for (at, (field, column)) in chunk.fields[position * self.columns.len()..].iter().zip(&self.columns).enumerate()
         {
-            row.push(match field.clone() {
-                None => Datum::Null,
-                Some(range) => receive(context, column.ty.id, &chunk.bytes[range])
-                    .and_then(|value| coerce_length(value, column.ty, false))
-                    .map_err(|error| error.context(|| self.place(chunk.lines[position].0, Some(at))))?,
+            let value = field.clone().map_or(Ok(Datum::Null), |range| {
+                coerce_length(receive(context, column.ty.id, &chunk.bytes[range])?, column.ty, false)
             });
+            let allowed = value.and_then(|value| check_domain(column, value, context));
+            row.push(allowed.map_err(|error| error.within(|| self.place(chunk.lines[position].0, Some(at))))?);
         }
         Ok(row)
     }
@@ -121,5 +117,12 @@ impl Parser {
     /// Adds an input line to an error as context.
     pub(super) fn with_line(&self, error: SqlError, line: u64, text: &str) -> SqlError {
         error.context(|| format!("{}: \"{}\"", self.place(line, None), excerpt(text)))
+    }
+}
+
+fn check_domain(column: &Column, value: Datum, context: &EvalContext<'_>) -> Result<Datum, SqlError> {
+    match column.domain {
+        Some(domain) => context.host.check_domain(domain, value, context),
+        None => Ok(value),
     }
 }
