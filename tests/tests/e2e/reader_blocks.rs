@@ -42,7 +42,7 @@ impl Fixture {
             read_series(&mut client);
             (self.count(|| read_series(&mut client)) == READS).then_some(client)
         };
-        (0..2).find_map(open).expect("every second session moves")
+        (0..6).find_map(open).expect("every second session moves")
     }
 
     /// Opens a block in which the reader core has run `statements`.

@@ -83,7 +83,7 @@ fn sessions_on_reader_cores_and_shards_apply_the_values() {
     admin.ok("create table sharded (id int primary key, data bytea) distributed by (id) in tier cores");
     admin.ok("insert into sharded values (1, 'a')");
     let queries = ["select data from local where id = 1", "select data::text from sharded where id = 1"];
-    // Sessions are offloaded in turn, after 256 reads.
+    // Sessions are offloaded in turn, after a series of reads.
     let mut readers = [0, 0, 1, 1].map(|at| (server.connect(), queries[at]));
     for (reader, query) in &mut readers {
         (0..300).for_each(|_| assert_eq!(reader.ok(query).value(), "\\x61"));
