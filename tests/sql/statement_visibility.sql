@@ -53,7 +53,6 @@ create table node (id int primary key, parent bigint references node, path text)
 create function node_path() returns trigger language plpgsql as $$ begin new.path := concat_ws('/', (select path from node where id = new.parent), new.id); return new; end $$;
 create trigger node_path before insert on node for each row execute function node_path();
 insert into node values (1, null), (2, 1), (3, 2) returning path;
--- in one place
 insert into node values (5, 4), (4, 3) returning path;
 -- The AFTER triggers of foreign key actions do not see the deleted rows, and statement triggers fire once.
 create table album (id int primary key, photos int);

@@ -1,5 +1,4 @@
 -- COPY FROM with triggers, and with routine calls in defaults and checks.
--- all in one place
 create table log (n serial primary key, line text);
 create function note() returns trigger language plpgsql as $$ begin
   insert into log (line) values (concat_ws(' ', tg_name, tg_when, tg_level, tg_op, tg_table_name, old::text, new::text)); if tg_op = 'DELETE' then return old; end if; return new; end $$;
@@ -343,11 +342,15 @@ select * from line where id in (0, 400);
 create table ticket (id int primary key, serial int);
 create function next_serial() returns int language plpgsql as 'begin return (select count(*) * 10 from ticket); end';
 create function is_known(wanted int) returns bool language plpgsql as 'begin return exists (select from line where id = wanted); end';
+-- in one place
 alter table ticket alter serial set default next_serial(), add check (is_known(id));
+-- in one place
 copy ticket (id) from stdin;
 1
 \.
+-- in one place
 copy ticket (id) from stdin;
 999
 \.
+-- in one place
 select * from ticket;

@@ -36,7 +36,6 @@ do $$ declare t text; begin foreach t in array array['album', 'photo', 'cover', 
 update album set id = id + 10 where id = 1;
 with taken as (delete from log returning *) select line from taken order by n;
 delete from album;
--- any order: on remote tables, ON DELETE actions precede the first AFTER trigger, unlike in PostgreSQL
 with taken as (delete from log returning *) select line from taken order by n;
 -- ON CONFLICT, MERGE and data-modifying CTEs.
 insert into n values (1, 10), (7, 70) on conflict (id) do update set v = excluded.v;

@@ -106,6 +106,5 @@ insert into doubled values (1, double_of(4)), (2, 8);
 insert into doubled values (3, double_of(5)) returning double_of(v);
 update doubled set v = double_of(v) where id = 1;
 select * from doubled order by id;
--- in one place
 merge into item using (values (2)) v(id) on item.id = v.id when matched then update set price = 9;
 create trigger emptied after truncate on item execute function tell();

@@ -121,6 +121,9 @@ impl Statement {
         if let Statement::Insert(insert) = &mut statement {
             insert.defaults.iter_mut().for_each(|(_, default)| visitor.expr(default));
         }
+        if let Statement::Merge(merge) = self {
+            merge.values().for_each(|value| visitor.expr(&mut value.clone()));
+        }
         let writes = statement.with_items().into_iter().flatten().filter_map(|item| item.write.as_deref());
         writes.for_each(|write| write.for_each_expr(visit));
     }

@@ -9,6 +9,8 @@ mod deparse;
 mod init_plans;
 mod sequences;
 mod shippable;
+#[doc(hidden)]
+pub mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -100,7 +100,7 @@ async fn run_uncompiled(
     if prepared.bound.as_ref().is_some_and(|bound| bound.flags.relation_counts) {
         Box::pin(counters::refresh_remote_counts(backend, deadline)).await?;
     }
-    if !backend.accesses_remote_tables(&prepared) && !locality::writes_by_key(backend, &prepared, params) {
+    if !backend.accesses_remote_tables(&prepared) {
         return Ok(Err(prepared));
     }
     Box::pin(global_tables::sync_global_replicas(backend, deadline)).await?;
@@ -236,19 +236,23 @@ async fn run_on_coordinator(
     } else {
         whole
     };
-    let Some(statement) = prepared.statement().filter(|_| locality::writes_by_key(backend, &prepared, params)) else {
+    let Some(statement) = prepared.statement().filter(|_| locality::writes_remote_table(&prepared)) else {
         return Ok(Err(gather::gather_remote_rows(backend, prepared, params, deadline).await?));
     };
-    if locality::needs_write_steps(backend, &prepared) || modify::fires_triggers(backend, &prepared) {
-        return Ok(Err(prepared));
-    }
-    if let Some(apart) = statement.split_returning() {
+    let nests =
+        modify::fires_triggers(backend, &prepared) || remote_routines::routine_calls(backend, &prepared).may_see_writes;
+    // As a query over the written rows, RETURNING fetches only the remote rows that they refer to.
+    if !nests
+        && by_coordinator::has_subquery_in_clauses(statement)
+        && let Some(apart) = statement.split_returning()
+    {
         return Ok(Ok(modify::write_with_returning_query(
             backend, &prepared, apart, params, options, deadline, client,
         )
         .await?));
     }
     if let Statement::Insert(insert) = statement
+        && !nests
         && insert::can_forward_insert_clauses(backend, insert, &prepared)
     {
         return Ok(Ok(insert::insert_with_forwarded_clauses(

@@ -18,6 +18,7 @@ use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client_ref::ClientRef;
 use cairn_sql_exec::core::Core;
 use cairn_sql_exec::core::gate::FastPathGate;
+use cairn_sql_exec::execute::driver::Run;
 use cairn_sql_exec::execute::modify::WriteResult;
 use cairn_sql_exec::execute::stages::Rows;
 use cairn_sql_exec::failure::Failure;
@@ -27,12 +28,13 @@ use cairn_sql_exec::remote::Remote;
 use cairn_sql_exec::tag::Tag;
 use cairn_sql_exec::transaction::state::Savepoint;
 use cairn_sql_router::placement::Placement;
+use cairn_sql_short::distributed::request::RemoteRequest;
 use cairn_sql_types::{Datum, SqlError};
 use cairn_txn::TxnId;
 
 use crate::commit::messages::{self, Request};
 use crate::constraints::{capture, cross_shard, foreign_keys};
-use crate::dml::{by_coordinator, copy, insert, row_by_row, single_shard};
+use crate::dml::{by_coordinator, copy, insert, requests};
 use crate::participant::pool::DistributedState;
 use crate::participant::{databases, savepoints};
 use crate::query::{explain, gather, locking};
@@ -211,14 +213,13 @@ impl Remote for Distributed {
         Box::pin(by_coordinator::write_selected_rows(backend, write, rows, params, deadline))
     }
 
-    fn lock_target_rows<'a>(
+    fn serve_write<'a>(
         &self,
         backend: &'a mut Backend,
-        query: &'a Prepared,
-        params: &'a [Datum],
-        deadline: Option<Instant>,
-    ) -> BoxFuture<'a, Result<Option<Rows>, Failure>> {
-        Box::pin(single_shard::lock_target_rows(backend, query, params, deadline))
+        run: Run<'a>,
+        request: RemoteRequest,
+    ) -> BoxFuture<'a, Result<Rows, Failure>> {
+        Box::pin(requests::serve(backend, run, request))
     }
 
     fn push_down_copy<'a>(
@@ -243,8 +244,8 @@ impl Remote for Distributed {
         Box::pin(insert::insert_copied_rows_remotely(backend, table, into, rows, deadline))
     }
 
-    fn updates_referenced_keys(&self, backend: &Backend, statement: &Statement, params: &[Datum]) -> bool {
-        row_by_row::updates_referenced_keys(backend, statement, params)
+    fn updates_referenced_keys(&self, backend: &Backend, statement: &Statement, _: &[Datum]) -> bool {
+        by_coordinator::has_coordinated_actions(statement, &backend.catalog())
     }
 
     fn schedule_remote_database_drop<'a>(

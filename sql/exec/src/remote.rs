@@ -137,7 +137,7 @@ pub trait Remote {
         deadline: Option<Instant>,
     ) -> BoxFuture<'a, Result<(), Failure>>;
 
-    /// Runs a write on a remote table. Its data-modifying CTEs must already have run.
+    /// Runs a write that may involve remote tables. Its data-modifying CTEs must already have run.
     fn run_remote_write<'a>(
         &self,
         backend: &'a mut Backend,
@@ -156,16 +156,15 @@ pub trait Remote {
         deadline: Option<Instant>,
     ) -> BoxFuture<'a, Result<WriteResult, Failure>>;
 
-    /// Runs the query that locks the rows of an UPDATE or DELETE, if one statement on one shard can find them.
+    /// Serves a request of the Write operator, and returns the rows of its answer.
     #[doc(hidden)]
-    fn lock_target_rows<'a>(
+    fn serve_write<'a>(
         &self,
         _: &'a mut Backend,
-        _query: &'a Prepared,
-        _params: &'a [Datum],
-        _deadline: Option<Instant>,
-    ) -> BoxFuture<'a, Result<Option<crate::execute::stages::Rows>, Failure>> {
-        Box::pin(std::future::ready(Ok(None)))
+        _: crate::execute::driver::Run<'a>,
+        _: cairn_sql_short::distributed::request::RemoteRequest,
+    ) -> BoxFuture<'a, Result<crate::execute::stages::Rows, Failure>> {
+        Box::pin(std::future::ready(Err(SqlError::unsupported("writing to a remote table").into())))
     }
 
     /// Forwards a COPY that involves a single remote replica set. Returns `None` if the coordinator must run it.
@@ -188,9 +187,7 @@ pub trait Remote {
         deadline: Option<Instant>,
     ) -> BoxFuture<'a, Result<bool, Failure>>;
 
-    /// Returns whether a write may change a key that a cross-shard foreign key references, and its row-change report
-    /// would be ambiguous. That is an UPDATE of several rows, or a MERGE, whose report does not distinguish key changes
-    /// from deletions.
+    /// Returns whether a write has referential actions that only the coordinator can run.
     fn updates_referenced_keys(&self, backend: &Backend, statement: &Statement, params: &[Datum]) -> bool;
 
     /// Schedules a database to be dropped from the other replica sets after DROP DATABASE has committed.

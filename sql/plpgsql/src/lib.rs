@@ -9,8 +9,7 @@
 //! the results of the statements in place of the client. Pure routines do not come here; the executors call them
 //! directly.
 //!
-//! A local write suspends itself for each trigger event, and `triggers` fires the event's triggers. A write that involves
-//! remote tables cannot be suspended, so `remote_writes` splits it into steps and runs routines between them.
+//! A write suspends itself for each trigger event, and `triggers` fires the event's triggers.
 //!
 //! **Invariants**
 //! - A body runs in its caller's transaction, unless a top-level CALL or DO allows it to commit.
@@ -21,7 +20,7 @@
 //! - Calls and triggers that nest too deeply fail with 54001.
 //!
 //! **Reading order:** `call`, `interpreter`, `cache`, `statements`, `cursors`, `query_loops`, `sql`, `frame`,
-//! `trigger_call`, `triggers`, `remote_writes`. `sql_body` and `aggregate` run SQL-language routines and user-defined
+//! `trigger_call`, `triggers`. `sql_body` and `aggregate` run SQL-language routines and user-defined
 //! aggregates. `spi` runs the statements of plugins and background tasks.
 
 mod aggregate;

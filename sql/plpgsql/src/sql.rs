@@ -13,7 +13,7 @@ use cairn_sql_exec::plan::pool_bind;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate::{self, params_of};
 use cairn_sql_parser::position::strip;
-use cairn_sql_types::{Datum, TypeId};
+use cairn_sql_types::Datum;
 
 use crate::frame::Frame;
 
@@ -36,19 +36,6 @@ impl<'a> Nested<'a> {
     pub(crate) fn new(prepared: &'a Rc<Prepared>, params: &'a [Datum], rows_max: usize) -> Self {
         Self { prepared, params, rows_max, counts_all: true, demand: None, alone: false }
     }
-}
-
-/// Prepares and runs one statement with these parameters.
-pub(crate) async fn run_nested_sql(
-    backend: &mut Backend,
-    text: &str,
-    types: &[TypeId],
-    params: &[Datum],
-    rows_max: usize,
-    frame: &mut Frame,
-) -> Result<(), Failure> {
-    let prepared = pool_bind::prepare_async(backend, text, types).await.map_err(strip)?;
-    run_nested(backend, Nested::new(&prepared, params, rows_max), frame).await
 }
 
 /// Runs a statement. Errors lose their position, which refers to the nested statement and not to the client's text.

@@ -42,29 +42,10 @@ pub async fn fire_triggers(
     deadline: Option<Instant>,
 ) -> Result<Option<Vec<Datum>>, Failure> {
     let (mut frame, implicit) = (Frame::default(), control::enter_implicit_block(backend));
-    let result = fire_in_frame(backend, event, deadline, &mut frame).await;
+    let result = call_triggers(backend, event, deadline, &mut frame).await;
     control::leave_implicit_block(backend, implicit);
     frame::defer_frame_messages(backend, &mut frame);
     result
-}
-
-/// Like [`fire_triggers`], for a caller that has entered a transaction block and collects the messages itself.
-pub(crate) async fn fire_in_frame(
-    backend: &mut Backend,
-    event: TriggerEvent,
-    deadline: Option<Instant>,
-    frame: &mut Frame,
-) -> Result<Option<Vec<Datum>>, Failure> {
-    let Some(mut postponed) = backend.remote_routines.postponed.take() else {
-        return call_triggers(backend, event, deadline, frame).await;
-    };
-    // The statements of a trigger that fires now are not part of the foreign key action, so they postpone nothing.
-    let fired = match postponed.admit(event) {
-        Some(event) => Box::pin(call_triggers(backend, event, deadline, frame)).await,
-        None => Ok(Some(Vec::new())),
-    };
-    backend.remote_routines.postponed = Some(postponed);
-    fired
 }
 
 async fn call_triggers(
@@ -99,10 +80,9 @@ async fn call_triggers(
 /// Returns the OIDs of the event's triggers whose WHEN conditions hold.
 pub async fn select_triggers(
     backend: &mut Backend,
-    mut event: TriggerEvent,
+    event: TriggerEvent,
     deadline: Option<Instant>,
 ) -> Result<Vec<u32>, Failure> {
-    event.is_action |= backend.remote_routines.postponed.is_some();
     let (mut frame, implicit) = (Frame::default(), control::enter_implicit_block(backend));
     let result = async {
         let _owner = event.is_action.then(|| RoleSwitch::for_action(backend, &event.table));

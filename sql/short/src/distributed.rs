@@ -13,6 +13,8 @@ use crate::eval::{Frame, Source};
 use crate::plan::{NotShort, PlanOptions, Planner};
 use crate::shape::{Entry, IndexRef, TableShape};
 use crate::write::messages::{self, ErrorContext};
+#[doc(hidden)]
+pub use crate::write::remote::{keys, request};
 
 /// A unique key of a table, for callers that enforce it separately from the table's rows.
 pub struct UniqueKey {
@@ -88,22 +90,37 @@ impl UniqueKey {
     }
 }
 
+/// Computes the generated columns of proposed rows.
+#[doc(hidden)]
+pub fn compute_generated(
+    table: &Arc<Table>,
+    rows: &mut [Vec<Datum>],
+    catalog: &Catalog,
+    context: &EvalContext<'_>,
+) -> Result<(), SqlError> {
+    let generated = Planner::new(catalog, PlanOptions::default()).generated(table);
+    for (column, code) in generated.map_err(|reason| SqlError::unsupported(reason.0))? {
+        for row in rows.iter_mut() {
+            let value = code.eval(&Frame::new(context, &[], None).with_sources(&[Source::Values(row)]))?;
+            row[column] = value;
+        }
+    }
+    Ok(())
+}
+
 /// Checks NOT NULL and CHECK constraints on proposed rows that are not sent to any replica set. As in PostgreSQL, these
 /// constraints are checked before ON CONFLICT looks for a conflict.
 pub fn check_rows(
     table: &Arc<Table>,
-    rows: Vec<Vec<Datum>>,
+    mut rows: Vec<Vec<Datum>>,
     catalog: &Catalog,
     context: &EvalContext<'_>,
 ) -> Result<(), SqlError> {
     let (planner, errors) = (Planner::new(catalog, PlanOptions::default()), ErrorContext { catalog, context });
     let unsupported = |reason: NotShort| SqlError::unsupported(reason.0);
-    let generated = planner.generated(table).map_err(unsupported)?;
+    compute_generated(table, &mut rows, catalog, context)?;
     let checks = planner.table_checks(table).map_err(unsupported)?;
-    for mut row in rows {
-        for (column, code) in &generated {
-            row[*column] = code.eval(&Frame::new(context, &[], None).with_sources(&[Source::Values(&row)]))?;
-        }
+    for row in rows {
         let sources = [Source::Values(&row)];
         if let Some((null, _)) = table.live_columns().find(|(at, column)| column.not_null && row[*at].is_null()) {
             return Err(messages::not_null(errors, table, null, &sources[0]));

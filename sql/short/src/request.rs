@@ -7,6 +7,7 @@ use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::trigger::{Event, Trigger};
 use cairn_sql_types::Datum;
 
+use crate::write::remote::request::RemoteRequest;
 use crate::write::triggers::Timing;
 
 /// What a suspended [`Execution`](crate::Execution) needs.
@@ -21,6 +22,9 @@ pub enum Request {
     /// The AFTER ROW triggers whose WHEN conditions hold for a row that has just been written. The answer is
     /// [`Answer::Triggers`].
     Conditions(TriggerEvent),
+    /// Access to the rows of a remote table.
+    #[doc(hidden)]
+    Remote(RemoteRequest),
 }
 
 /// The session's answer to a [`Request`].

@@ -17,6 +17,9 @@ pub struct Scratch {
     pub execution: Option<Box<Execution>>,
     /// The view through which the next statement reads, if it must not see all of the transaction's writes.
     pub view: Option<ReadView>,
+    /// On a participant: the foreign keys that the statement leaves to its coordinator.
+    #[doc(hidden)]
+    pub delegated_keys: Option<Arc<str>>,
     /// Present while a cursor's query runs.
     pub(crate) cursor: Option<ReturnedRows>,
     /// Receives the counts of scans and written rows.
@@ -46,7 +49,14 @@ pub(crate) struct WriteBuffers {
 impl Scratch {
     /// Creates the state of a session on the core that writes `statistics`.
     pub fn new(statistics: Arc<CoreStatistics>) -> Self {
-        Self { write: WriteBuffers::default(), execution: None, view: None, cursor: None, statistics }
+        Self {
+            write: WriteBuffers::default(),
+            execution: None,
+            view: None,
+            delegated_keys: None,
+            cursor: None,
+            statistics,
+        }
     }
 
     /// Returns whether a statement is suspended, so that executing its plan resumes it.

@@ -98,6 +98,7 @@ fn a_shard_gets_no_definition_that_it_cannot_follow() {
               create table child (id int primary key, p int default fallback() references parent on delete set default);
               insert into child values (1, 1)");
     admin.ok("delete from parent where id = 3");
-    assert_eq!(admin.err("delete from parent where id = 1"), "0A000");
+    admin.ok("delete from parent where id = 1");
+    assert_eq!(admin.ok("select p from child").value(), "2");
     assert_eq!(admin.err("alter table child add own child[]"), "42P16");
 }

@@ -8,7 +8,8 @@ use std::path::Path;
 use cairn_tests::corpus::statements;
 use cairn_tests::{Client, Server, Tiers, eventually};
 
-const FILES: [&str; 5] = ["exception_blocks", "remote_names", "coordinator_values", "key_updates", "retype_indexed"];
+const FILES: [&str; 6] =
+    ["write_forms", "exception_blocks", "remote_names", "coordinator_values", "key_updates", "retype_indexed"];
 /// The tables that those files are mainly about. Other tables refer to them or are joined with them.
 const MAIN_TABLES: [&str; 5] = ["k", "corpus.t", "counter", "p", "person"];
 
@@ -24,10 +25,6 @@ fn run(tiers: &Tiers, file: &str, (main, others): (&str, &str)) -> Vec<String> {
     for statement in statements(Path::new(&format!("sql/{file}.sql"))) {
         let created = statement.text.strip_prefix("create table ").and_then(|rest| rest.split(' ').next());
         let clause = created.map_or("", |table| if MAIN_TABLES.contains(&table) { main } else { others });
-        if statement.text.starts_with("merge into p ") && others == SHARDED {
-            assert_eq!(client.err(&statement.text), "0A000", "MERGE changes keys only in remote tables");
-            break;
-        }
         let (results, failure) = client.run_copy(&format!("{} {clause}", statement.text), statement.data.as_deref());
         if let Some(table) = created.filter(|_| clause == GLOBAL) {
             let name = format!("corpus.{}", table.trim_start_matches("corpus."));

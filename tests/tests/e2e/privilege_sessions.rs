@@ -105,7 +105,7 @@ fn clients_cannot_set_the_parameters_of_participants() {
     let server = Server::start(&[]);
     server.connect().ok("create role ann login");
     let mut ann = connect(&server, "ann", "postgres").expect("ann");
-    for name in ["cairn.transaction_start", "cairn.moment", "cairn.witness"] {
+    for name in ["cairn.transaction_start", "cairn.moment", "cairn.witness", "cairn.delegated_keys"] {
         assert_eq!(ann.err(&format!("set {name} = '1'")), "42501");
         assert_eq!(ann.err(&format!("select set_config('{name}', '1', true)")), "42501");
         assert_eq!(ann.err(&format!("alter role ann set {name} = '1'")), "42501");

@@ -55,13 +55,8 @@ fn children_never_follow_the_wrong_primary_key() {
             create_children(&mut client, target, &format!("on update {action}"));
             // The remaining children reference only keys that exist both before and after the statement.
             client.ok("delete from child where id > 3");
-            let expected = if action == "cascade" {
-                assert_eq!(client.err(statement), "0A000", "{setup}; {statement}");
-                "1 2 3"
-            } else {
-                client.ok(statement);
-                "- - -"
-            };
+            client.ok(statement);
+            let expected = if action == "cascade" { "0 1 2" } else { "- - -" };
             assert_eq!(client.ok(CHILDREN).value(), expected, "{setup}; {statement}; {action}");
             client.ok("drop table if exists child, middle, root");
         }
@@ -127,27 +122,36 @@ fn shards_do_not_check_rows_as_the_wrong_role() {
 fn routines_that_would_miss_the_earlier_rows_are_refused() {
     let server = start();
     let mut client = server.connect();
-    client.ok(&format!("create table node (id int primary key, parent int references node, n bigint) {SHARDED}"));
-    client.ok(&format!("create table item (id int primary key, n bigint) {SHARDED}"));
-    client.ok("create table part (id int primary key, item int references item on delete cascade)");
-    client.ok("insert into item values (1, 0), (2, 0); insert into part values (1, 1)");
+    client.ok(&format!("create table item (id int primary key, n bigint, unique (id, n) deferrable) {SHARDED}"));
+    client.ok("insert into item values (1, 0), (2, 0)");
     client
         .ok("create function total() returns bigint language plpgsql as 'begin return (select sum(n) from item); end'");
-    client.ok("create function look() returns trigger language plpgsql as
-        'begin perform from node, item; return coalesce(new, old); end'");
-    client.ok("create trigger look before insert on node for each row execute function look()");
-    client.ok("create trigger look before delete on part for each row execute function look()");
-    for statement in [
-        "update item set n = 1 where total() = 0",
-        "update item set n = 1 returning total(), (select 1)",
-        "insert into item values (3, total()), (4, total() + (select 1))",
-        "merge into item using (values (1), (2)) v (id) on item.id = v.id when matched then update set n = total()",
-        "insert into node values (2, 1), (1, null)",
-        "delete from item where id = 1",
-    ] {
+    for statement in ["update item set n = 1 where total() = 0", "update item set n = total() + 1"] {
         assert_eq!(client.err(statement), "0A000", "{statement}");
     }
     assert_eq!(client.ok("select count(*), sum(n) from item").text(), "2,0");
     client.ok("alter function total stable");
     assert_eq!(client.ok("update item set n = 1 where total() = 0 returning total(), (select 1)").text(), "0,1;0,1");
+}
+
+#[test]
+fn copy_checks_cross_shard_keys_in_every_batch() {
+    let server = start();
+    let mut client = server.connect();
+    client.ok(&format!("create table parent (id int primary key) {SHARDED}; insert into parent values (1)"));
+    let rest: String = (2..=600).map(|id| format!("{id}\t{id}\t1\n")).collect();
+    for placement in ["", SHARDED] {
+        client.ok(&format!(
+            "create table child (id int primary key, code int unique, p int references parent) {placement}"
+        ));
+        let mut copy = |first: &str| {
+            client.run_copy("copy child from stdin", Some(&format!("{first}\n{rest}"))).1.map(|failure| failure.code)
+        };
+        assert_eq!(copy("1\t1\t2").as_deref(), Some("23503"), "{placement}");
+        assert_eq!(copy("1\t1\t1"), None, "{placement}");
+        for id in 601..609 {
+            assert_eq!(client.err(&format!("insert into child values ({id}, 1, 1)")), "23505", "{placement}");
+        }
+        client.ok("drop table child");
+    }
 }

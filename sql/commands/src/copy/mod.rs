@@ -166,7 +166,7 @@ pub(crate) fn copy_target(
     filter: Option<&(RelId, Expr)>,
 ) -> Result<CopyTarget, SqlError> {
     let plan = copy_plan(backend, table, columns, filter, &backend.catalog())?;
-    let (prepared, insertion) = (prepared.clone(), Insertion::choose(backend, table, &plan)?);
+    let (prepared, insertion) = (prepared.clone(), Insertion::choose(backend, table, &plan));
     let types = columns.iter().map(|column| table.columns[*column].ty).collect();
     let (table, columns, filter) = (table.clone(), columns.to_vec(), filter.cloned());
     Ok(CopyTarget {

@@ -26,12 +26,10 @@ pub(crate) enum Insertion {
     /// The rows are collected and inserted by one execution, because AFTER and statement triggers fire once for the
     /// whole input.
     AtEnd { rows: Vec<Vec<Datum>>, bytes: usize },
-    /// The coordinator runs the routines and row triggers of a remote table for each batch.
-    Remote,
 }
 
 impl Insertion {
-    pub(crate) fn choose(backend: &Backend, table: &Table, plan: &CopyPlan) -> Result<Self, SqlError> {
+    pub(crate) fn choose(backend: &Backend, table: &Table, plan: &CopyPlan) -> Self {
         let replica = backend.settings.decoded().replica;
         let catalog = backend.catalog();
         let of_partitions = catalog.descendants(table).into_iter().flat_map(|own| &own.triggers).filter(|own| own.row);
@@ -41,17 +39,14 @@ impl Insertion {
             .chain(of_partitions)
             .filter(|trigger| trigger.fires(Event::Insert, replica))
             .collect();
-        Ok(match table.clusters.is_empty() {
-            true if triggers.iter().any(|trigger| !(trigger.before && trigger.row)) => {
-                Self::AtEnd { rows: Vec::new(), bytes: 0 }
-            }
-            true if !triggers.is_empty() || table.has_instead_triggers() || plan.calls_routines() => Self::ByBatch,
-            false if triggers.iter().any(|trigger| !trigger.row) => {
-                return Err(SqlError::unsupported("COPY into a remote table with triggers FOR EACH STATEMENT"));
-            }
-            false if !triggers.is_empty() || plan.calls_routines() => Self::Remote,
-            _ => Self::Direct,
-        })
+        if triggers.iter().any(|trigger| !(trigger.before && trigger.row)) {
+            return Self::AtEnd { rows: Vec::new(), bytes: 0 };
+        }
+        if !triggers.is_empty() || table.has_instead_triggers() || plan.calls_routines() {
+            Self::ByBatch
+        } else {
+            Self::Direct
+        }
     }
 }
 
@@ -73,12 +68,6 @@ pub(super) async fn insert_batch(
             }
             rows.extend_from_slice(batch);
         }
-        Insertion::Remote => {
-            backend.begin_statement()?;
-            let (table, columns) = (&target.table, target.plan.columns());
-            let written = backend.dispatcher.insert_with_triggers(backend, table, columns, batch, deadline).await?;
-            target.skipped += (batch.len() - written) as u64;
-        }
         Insertion::Direct | Insertion::ByBatch => {
             run_insertion(backend, target, batch.to_vec(), deadline).await?;
             bulk_load::maybe_flush_bulk_load(backend, deadline).await?;
@@ -94,7 +83,7 @@ pub(super) async fn run_insertion(
     rows: Vec<Vec<Datum>>,
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
-    backend.begin_statement()?;
+    super::batch::begin_batch(backend)?;
     let (count, input) = (rows.len() as u64, Some(InputRows::from_rows(rows)));
     let written =
         modify::collect_write(backend, target.plan.insertion(), &target.prepared, &[], input, deadline).await?;

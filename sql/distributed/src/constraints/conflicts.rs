@@ -12,12 +12,11 @@ use cairn_sql_catalog::Oid;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::failure::{Failure, serialization_failure};
 use cairn_sql_router::sharding::{RoutedRow, expand_row, set_for_key};
-use cairn_sql_short::distributed::{UniqueKey, check_rows};
+use cairn_sql_short::distributed::{UniqueKey, check_rows, compute_generated};
 use cairn_sql_types::{Datum, TypeId};
 
 use crate::constraints::cross_shard;
 use crate::constraints::unique_keys::{self, GlobalIndexEntry, distribution_key_of};
-use crate::execute::unsupported;
 use crate::state::RemoteStateExt;
 
 /// Maximum number of attempts when concurrent transactions change the same keys.
@@ -43,16 +42,11 @@ pub(crate) async fn reserve_arbiter_keys(
     if arbiters.is_empty() {
         return Ok(rows);
     }
-    let computed = |(at, column): (usize, &cairn_sql_catalog::schema::Column)| {
-        column.generated && arbiters.iter().any(|(key, _)| key.depends_on(at))
-    };
-    if table.live_columns().any(computed) {
-        return Err(unsupported("ON CONFLICT with a generated column that is not in DISTRIBUTED BY").into());
-    }
+    let mut proposed = Vec::from_iter(rows.iter().map(|(_, row)| expand_row(table, into, row.iter().cloned())));
+    backend.with_eval_context(|context| compute_generated(table, &mut proposed, &backend.catalog(), context))?;
     let mut keys: Vec<Vec<GlobalIndexKey>> = Vec::with_capacity(rows.len());
     let mut places: BTreeMap<GlobalIndexKey, Vec<u8>> = BTreeMap::new();
-    for (_, row) in &rows {
-        let whole = expand_row(table, into, row.iter().cloned());
+    for whole in proposed {
         let mut own = Vec::new();
         for (key, index) in &arbiters {
             if let Some(found) = backend.with_eval_context(|context| key.of_row(&whole, context))? {

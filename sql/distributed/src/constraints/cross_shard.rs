@@ -22,6 +22,7 @@ use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::transaction::locks;
 use cairn_sql_router::sharding::{distribution_columns, set_for_key};
 use cairn_sql_short::distributed::UniqueKey;
+use cairn_sql_short::distributed::request::Enforcement;
 use cairn_sql_types::io::receive_from_peer;
 use cairn_sql_types::{Datum, SqlError};
 use cairn_txn::{LockMode, Wait};
@@ -30,6 +31,7 @@ use crate::constraints::capture::{self, FIELD_SEPARATOR, TABLE_SEPARATOR};
 use crate::constraints::foreign_keys;
 use crate::constraints::unique_keys::{self, distribution_key_of, global_index_name};
 use crate::dml::relocate::{self, MisplacedRows};
+use crate::participant::pool::DistributedState;
 use crate::state::RemoteStateExt;
 
 /// The cross-shard constraints of one database.
@@ -63,8 +65,6 @@ pub(crate) struct RowChange {
     /// If there is no new version: whether the row was deleted. Otherwise its primary key has changed to an unknown
     /// value.
     pub(crate) deletes: bool,
-    /// Changes with the same number come from the same statement, in no particular order.
-    pub(crate) action_number: u64,
 }
 
 /// A row-change report from one replica set.
@@ -73,8 +73,36 @@ pub(crate) struct ChangeReport {
     pub(crate) payload: String,
     /// The statement that caused the changes can delete rows.
     pub(crate) deletes: bool,
-    /// The number of foreign key queries and actions that had run when the report arrived.
-    pub(crate) action_number: u64,
+}
+
+/// Row changes whose foreign keys remain to be enforced.
+pub(crate) struct UncheckedChanges {
+    pub(crate) constraints: Rc<TableConstraints>,
+    pub(crate) changes: Vec<RowChange>,
+    /// Whether only the checks remain.
+    pub(crate) has_run_actions: bool,
+}
+
+impl DistributedState {
+    /// Queues row changes. They join earlier ones for the same keys, so that few queries check them all.
+    pub(crate) fn queue_changes(
+        &mut self,
+        constraints: Rc<TableConstraints>,
+        changes: Vec<RowChange>,
+        has_run_actions: bool,
+    ) {
+        if constraints.parents.is_empty() && constraints.children.is_empty() {
+            return;
+        }
+        let is_same = |own: &&mut UncheckedChanges| {
+            (own.constraints.table.oid, own.has_run_actions) == (constraints.table.oid, has_run_actions)
+                && own.constraints.keys().eq(constraints.keys())
+        };
+        match self.unchecked.iter_mut().find(is_same) {
+            Some(earlier) => earlier.changes.extend(changes),
+            None => self.unchecked.push(UncheckedChanges { constraints, changes, has_run_actions }),
+        }
+    }
 }
 
 /// Pairs the deletion and the insertion that represent a primary key change, if there is exactly one of each.
@@ -116,6 +144,11 @@ impl CrossShardConstraints {
             affected.extend(targets);
         }
         Self { version, tables, affected_tables: affected }
+    }
+
+    /// Returns whether a write to this table must capture its row changes.
+    pub(crate) fn needs_reports_of(&self, table: Oid) -> bool {
+        self.affected_tables.contains(&table)
     }
 
     /// Returns whether a statement writes only columns that no constraint depends on, or only inserts rows that
@@ -165,6 +198,16 @@ impl CrossShardConstraints {
 }
 
 impl TableConstraints {
+    /// Returns the constraints that consist of these references to a table. Those from the table itself have two sides.
+    pub(crate) fn of_keys(table: &Arc<Table>, children: Vec<(Arc<Table>, ForeignKey)>) -> Self {
+        let parents = children.iter().filter(|(child, _)| child.oid == table.oid).map(|(_, key)| key.clone()).collect();
+        Self { table: table.clone(), columns: Vec::new(), global_indexes: Vec::new(), parents, children }
+    }
+
+    fn keys(&self) -> impl Iterator<Item = Oid> {
+        self.parents.iter().chain(self.children.iter().map(|(_, key)| key)).map(|key| key.oid)
+    }
+
     fn of(table: &Arc<Table>, catalog: &Catalog, moves: bool) -> Option<Self> {
         let key = |key: UniqueKey| match catalog
             .relation(catalog.schema(GLOBAL_INDEX_SCHEMA)?.oid, &global_index_name(table, &key))
@@ -193,6 +236,8 @@ impl TableConstraints {
         };
         let columns = table.live_columns().map(|(at, _)| at).filter(matters).collect();
         let has_some = moves || !(keys.is_empty() && parents.is_empty() && children.is_empty());
+        // The Write operator reports the keys that a local table loses.
+        let children = if table.clusters.is_empty() { Vec::new() } else { children };
         has_some.then(|| Self { table: table.clone(), columns, global_indexes: keys, parents, children })
     }
 
@@ -287,25 +332,36 @@ pub(crate) async fn enforce_cross_shard_constraints(
     backend: &mut Backend,
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
+    enforce(backend, Enforcement::All, deadline).await?;
+    backend.remote_state.get_mut().captures_locally = false;
+    Ok(())
+}
+
+/// Enforces cross-shard constraints up to `level`, and leaves the rest pending.
+pub(crate) async fn enforce(
+    backend: &mut Backend,
+    level: Enforcement,
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    let is_due =
+        |own: &UncheckedChanges| level == Enforcement::All || level == Enforcement::Actions && !own.has_run_actions;
     loop {
-        if backend.remote_state.get().captures_locally {
+        if level == Enforcement::All && backend.remote_state.get().captures_locally {
             let fields = Arc::from(capture_setting_for(backend, ""));
-            let state = backend.remote_state.get();
-            let (deletes, action_number) = (state.may_delete, state.action_number);
-            for report in capture::collect_change_reports(backend, fields, deadline).await? {
-                backend.remote_state.get_mut().change_reports.push(ChangeReport {
-                    replica_set: "".into(),
-                    payload: report,
-                    deletes,
-                    action_number,
-                });
+            for payload in capture::collect_change_reports(backend, fields, deadline).await? {
+                let report =
+                    ChangeReport { replica_set: "".into(), payload, deletes: backend.remote_state.get().may_delete };
+                backend.remote_state.get_mut().change_reports.push(report);
             }
             capture::begin_change_capture(backend);
         }
-        if backend.remote_state.get().change_reports.is_empty() {
+        let state = backend.remote_state.get();
+        if state.change_reports.is_empty() && !state.unchecked.iter().any(is_due) {
             break;
         }
-        advance_command(backend)?;
+        if level > Enforcement::UniqueKeys {
+            advance_command(backend)?;
+        }
         let constraints = cross_shard_constraints(backend);
         let (changes, misplaced) = decode_change_reports(backend, &constraints)?;
         if !misplaced.is_empty() {
@@ -314,14 +370,20 @@ pub(crate) async fn enforce_cross_shard_constraints(
         for (table, changes) in changes {
             let table_constraints = &constraints.tables[&table];
             unique_keys::update_global_indexes(backend, table_constraints, &changes, deadline).await?;
-            foreign_keys::enforce_foreign_keys(backend, table_constraints, &changes, deadline).await?;
+            backend.remote_state.get_mut().queue_changes(table_constraints.clone(), changes, false);
+        }
+        let due = Vec::from_iter(backend.remote_state.get_mut().unchecked.extract_if(.., |own| is_due(own)));
+        for due in due {
+            foreign_keys::enforce_foreign_keys(backend, &due, level == Enforcement::All, deadline).await?;
+            if level < Enforcement::All {
+                backend.remote_state.get_mut().queue_changes(due.constraints, due.changes, true);
+            }
         }
     }
     // Release the index entries that were reserved for rows that were not written.
     for (list, keys) in std::mem::take(&mut backend.remote_state.get_mut().reserved_keys) {
         unique_keys::delete_global_index_entries(backend, list, keys.into_iter().collect(), deadline).await?;
     }
-    backend.remote_state.get_mut().captures_locally = false;
     Ok(())
 }
 
@@ -341,7 +403,7 @@ fn decode_change_reports(
     constraints: &CrossShardConstraints,
 ) -> Result<(BTreeMap<Oid, Vec<RowChange>>, MisplacedRows), SqlError> {
     let (mut changes, mut misplaced) = (BTreeMap::<Oid, Vec<RowChange>>::new(), MisplacedRows::new());
-    for ChangeReport { replica_set, payload: report, deletes, action_number } in
+    for ChangeReport { replica_set, payload: report, deletes } in
         std::mem::take(&mut backend.remote_state.get_mut().change_reports)
     {
         let bytes = hex::decode(report.as_bytes()).map_err(|_| malformed_report())?;
@@ -358,7 +420,7 @@ fn decode_change_reports(
                 let place = distribution_columns(table).iter().map(|column| row[*column].clone()).collect();
                 misplaced.entry((number, replica_set.clone())).or_default().push(place);
             }
-            changes.entry(number).or_default().push(RowChange { before, after, deletes, action_number });
+            changes.entry(number).or_default().push(RowChange { before, after, deletes });
         }
     }
     changes.values_mut().for_each(pair_key_change);

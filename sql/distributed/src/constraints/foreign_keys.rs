@@ -17,6 +17,7 @@ use cairn_sql_binder::ddl::{AlterTable, Ddl};
 use cairn_sql_binder::utility::IsolationLevel;
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::{ForeignAction, ForeignKey, Table};
+use cairn_sql_catalog::trigger::Event;
 use cairn_sql_commands::ddl::apply;
 use cairn_sql_commands::internal;
 use cairn_sql_exec::auth::role_switch::RoleSwitch;
@@ -28,6 +29,7 @@ use cairn_sql_router::sharding::{
     distribution_columns, expand_row, parameter_rows, quoted_column_list, set_for_values,
 };
 use cairn_sql_short::distributed;
+use cairn_sql_short::distributed::keys::{action_event, operator_runs};
 use cairn_sql_short::foreign_key::is_identical;
 use cairn_sql_types::casts::coerce_length;
 use cairn_sql_types::functions::quote_ident;
@@ -35,10 +37,9 @@ use cairn_sql_types::key::KeyColumn;
 use cairn_sql_types::{Datum, SqlError, TypeId};
 
 use crate::constraints::conflicts;
-use crate::constraints::cross_shard::{self, RowChange, TableConstraints};
+use crate::constraints::cross_shard::{self, RowChange, UncheckedChanges};
 use crate::constraints::key_comparison::{KeyComparison, convert, convert_exactly};
 use crate::dml::batches;
-use crate::execute::unsupported;
 use crate::participant::pool::DistributedState;
 use crate::query::gather::ROWS_MAX;
 use crate::query::{partial, results};
@@ -87,52 +88,29 @@ impl DistributedState {
     }
 }
 
-/// A referenced key that was removed by deleting or updating its row.
-struct RemovedKey {
-    old: Vec<Datum>,
-    /// The row's new key, if it is known.
-    new: Option<Vec<Datum>>,
-    /// The row was deleted.
-    deletes: bool,
-    action_number: u64,
+/// Returns the referenced key that a change removes.
+fn removed_key(change: &RowChange, table: &Table, key: &ForeignKey) -> Option<Vec<Datum>> {
+    let old = non_null_key(change.before.as_ref()?, &key.target_columns)?;
+    let is_same = |new: &Vec<Datum>| {
+        key.target_columns.iter().zip(&old).all(|(at, old)| is_identical(table.columns[*at].ty.id, old, &new[*at]))
+    };
+    (!change.after.as_ref().is_some_and(is_same)).then_some(old)
 }
 
-impl RemovedKey {
-    fn of(change: &RowChange, table: &Table, key: &ForeignKey) -> Option<Self> {
-        let old = non_null_key(change.before.as_ref()?, &key.target_columns)?;
-        let now = |row: &Vec<Datum>| key.target_columns.iter().map(|column| row[*column].clone()).collect();
-        let new: Option<Vec<Datum>> = change.after.as_ref().map(now);
-        let ty = |at: usize| table.columns[key.target_columns[at]].ty.id;
-        let is_same = |new: &Vec<Datum>| {
-            old.iter().zip(new).enumerate().all(|(at, (one, other))| is_identical(ty(at), one, other))
-        };
-        let stays = new.as_ref().is_some_and(is_same);
-        (!stays).then(|| Self {
-            old,
-            deletes: change.deletes && new.is_none(),
-            new,
-            action_number: change.action_number,
-        })
-    }
-
-    fn action(&self, key: &ForeignKey) -> ForeignAction {
-        if self.deletes { key.on_delete } else { key.on_update }
-    }
-}
-
-/// Enforces the foreign keys of changed rows: checks that their parents exist, and runs the referential actions on
-/// their children.
+/// Enforces the foreign keys of changed rows: runs the actions on their children and, with `checks`, verifies that
+/// all references hold.
 pub(crate) async fn enforce_foreign_keys(
     backend: &mut Backend,
-    table_constraints: &TableConstraints,
-    changes: &[RowChange],
+    unchecked: &UncheckedChanges,
+    checks: bool,
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
     if backend.settings.decoded().replica {
         return Ok(());
     }
-    let table = &table_constraints.table;
-    for key in &table_constraints.parents {
+    let UncheckedChanges { constraints, changes, .. } = unchecked;
+    let table = &constraints.table;
+    for key in constraints.parents.iter().filter(|_| checks) {
         let types = KeyComparison::new(backend, table, key)?;
         let mut wanted = KeyValues::new();
         for change in changes {
@@ -147,14 +125,21 @@ pub(crate) async fn enforce_foreign_keys(
         }
         if !wanted.is_empty() && !defer_check(backend, table, key, &mut wanted, false) {
             let missing = missing_parents(backend, table, key, &wanted, deadline).await?;
-            if let Some(values) = missing.into_values().next() {
+            // An action may have changed a row again since it was reported.
+            let may_be_outdated =
+                action_event(key, Event::Update).is_some() && changes.iter().any(|own| own.after.is_none());
+            let violation = match may_be_outdated {
+                true => first_referenced_key(backend, table, key, &missing, deadline).await?,
+                false => missing.into_values().next(),
+            };
+            if let Some(values) = violation {
                 coordinator::validate_reads_of_tables(backend, [table.oid, key.target], deadline).await?;
                 return Err(missing_parent_error(backend, table, key, &values)?.into());
             }
         }
     }
-    for (child, key) in &table_constraints.children {
-        run_referential_actions(backend, table, child, key, changes, deadline).await?;
+    for reference in &constraints.children {
+        enforce_for_parents(backend, unchecked, reference, checks, deadline).await?;
     }
     Ok(())
 }
@@ -357,7 +342,8 @@ async fn first_referenced_key(
             backend.qualified_table_name(child),
             comparison.condition(rows.len())
         );
-        let found = run_foreign_key_query(backend, child, None, &text, &types, rows, &types, deadline).await?;
+        let set = comparison.shard_of(child, key, rows);
+        let found = run_foreign_key_query(backend, child, set, &text, &types, rows, &types, deadline).await?;
         if let Some(found) = found.into_iter().next() {
             // Equal values can differ in form, as 42 and 42.0 do.
             return Ok(Some(wanted.get(&comparison.entry(&found)?.0).cloned().unwrap_or(found)));
@@ -366,99 +352,65 @@ async fn first_referenced_key(
     Ok(None)
 }
 
-/// Runs the referential actions of one foreign key for changed parent rows.
-async fn run_referential_actions(
+/// Runs ON DELETE CASCADE or SET NULL for deleted parent rows. The Write operator runs all other actions.
+async fn run_delete_action(
     backend: &mut Backend,
-    table: &Arc<Table>,
     child: &Arc<Table>,
     key: &ForeignKey,
-    changes: &[RowChange],
+    deleted: KeyValues,
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
-    if !changes.iter().any(|change| RemovedKey::of(change, table, key).is_some()) {
-        return Ok(());
-    }
-    let child = &cross_shard::lock_table_placement(backend, child.oid, deadline).await?;
-    let comparison = KeyComparison::new(backend, child, key)?;
-    let types = comparison.compared.clone();
-    let (mut kept, mut unknown) = (KeyValues::new(), KeyValues::new());
-    let (mut deleted, mut updated) = (Vec::new(), Vec::new());
-    let covers_primary_key = table.primary_key().iter().all(|column| key.target_columns.contains(column));
-    for gone in changes.iter().filter_map(|change| RemovedKey::of(change, table, key)) {
-        let Some(own) = convert_exactly(backend, &gone.old, &comparison.parent, &types)? else { continue };
-        match gone.action(key) {
-            ForeignAction::NoAction | ForeignAction::Restrict => kept.extend(single_key(&comparison, &own)?),
-            ForeignAction::Cascade if gone.deletes => deleted.push(own),
-            ForeignAction::Cascade if gone.new.is_none() => unknown.extend(single_key(&comparison, &own)?),
-            // The row's primary key has changed, but the referenced columns may not have.
-            _ if gone.new.is_none() && !gone.deletes && !covers_primary_key => {
-                unknown.extend(single_key(&comparison, &own)?)
-            }
-            _ => updated.push((own, gone)),
-        }
-    }
-    let (updated, cyclic) = order_key_updates(table, key, updated)?;
-    for (own, _) in cyclic {
-        unknown.extend(single_key(&comparison, &own)?);
-    }
-    let restricts =
-        |change| RemovedKey::of(change, table, key).is_some_and(|gone| gone.action(key) == ForeignAction::Restrict);
-    check_no_children(backend, (table, changes), child, key, kept, changes.iter().any(restricts), deadline).await?;
-    if first_referenced_key(backend, child, key, &unknown, deadline).await?.is_some() {
-        let what = "a cross-shard ON UPDATE action for several changed keys in one statement";
-        return Err(unsupported(what).hint("Change one key per statement.").into());
-    }
-    for rows in deleted.chunks(BATCH_KEYS) {
-        let text =
-            format!("DELETE FROM {} WHERE {}", backend.qualified_table_name(child), comparison.condition(rows.len()));
-        run_foreign_key_query(backend, child, None, &text, &types, rows, &[], deadline).await?;
-    }
-    for (own, gone) in updated {
-        let old = single_key(&comparison, &own)?;
-        update_children(backend, child, key, own, &gone, deadline).await?;
-        if gone.action(key) == ForeignAction::SetDefault {
-            // The default may equal the removed key.
-            check_no_children(backend, (table, changes), child, key, old, false, deadline).await?;
-        }
+    let (comparison, name) = (KeyComparison::new(backend, child, key)?, backend.qualified_table_name(child));
+    let columns = if key.set_on_delete.is_empty() { &key.columns } else { &key.set_on_delete };
+    let nulls = Vec::from_iter(columns.iter().map(|at| format!("{} = NULL", quote_ident(&child.columns[*at].name))));
+    let head = match key.on_delete {
+        ForeignAction::Cascade => format!("DELETE FROM {name}"),
+        _ => format!("UPDATE {name} SET {}", nulls.join(", ")),
+    };
+    for rows in Vec::from_iter(deleted.into_values()).chunks(BATCH_KEYS) {
+        let (text, set) =
+            (format!("{head} WHERE {}", comparison.condition(rows.len())), comparison.shard_of(child, key, rows));
+        run_foreign_key_query(backend, child, set, &text, &comparison.compared, rows, &[], deadline).await?;
     }
     Ok(())
 }
 
-/// Removed keys, each with its old value in the compared types.
-type KeyUpdates = Vec<(Vec<Datum>, RemovedKey)>;
-
-/// Orders the key changes of each statement so that the children of a key leave it before other children take it.
-/// Otherwise the action for that key would apply to both. Returns separately the changes that no order satisfies,
-/// because they form a cycle or lead into one.
-fn order_key_updates(
-    table: &Table,
-    key: &ForeignKey,
-    updates: KeyUpdates,
-) -> Result<(KeyUpdates, KeyUpdates), SqlError> {
-    let encode = |removed: &RemovedKey, values: &[Datum]| {
-        encode_columns(table, &key.target_columns, values).map(|bytes| (removed.action_number, bytes))
-    };
-    let mut by_old_key = BTreeMap::new();
-    for (at, (_, removed)) in updates.iter().enumerate() {
-        by_old_key.insert(encode(removed, &removed.old)?, at);
-    }
-    // For each change, the changes that take the key that it frees.
-    let (mut followers, mut ready) = (vec![Vec::new(); updates.len()], Vec::new());
-    for (at, (_, removed)) in updates.iter().enumerate().rev() {
-        let cascades = |new: &&Vec<Datum>| key.on_update == ForeignAction::Cascade && !new.iter().any(Datum::is_null);
-        let new_key = removed.new.as_ref().filter(cascades).map(|new| encode(removed, new)).transpose()?;
-        match new_key.and_then(|new_key| by_old_key.get(&new_key)) {
-            Some(&previous) if previous != at => followers[previous].push(at),
-            _ => ready.push(at),
+/// Enforces one foreign key for changed parent rows. Without `checks`, it only runs the action.
+async fn enforce_for_parents(
+    backend: &mut Backend,
+    UncheckedChanges { constraints, changes, has_run_actions }: &UncheckedChanges,
+    (child, key): &(Arc<Table>, ForeignKey),
+    checks: bool,
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    let (table, comparison) = (&constraints.table, KeyComparison::new(backend, child, key)?);
+    let acts = !has_run_actions && !operator_runs(&backend.catalog(), child, key, Event::Delete);
+    let covers_primary_key = table.primary_key().iter().all(|column| key.target_columns.contains(column));
+    let (mut checked, mut deleted, mut restricts) = (KeyValues::new(), KeyValues::new(), false);
+    for change in changes {
+        let Some(old) = removed_key(change, table, key) else { continue };
+        let Some(old) = convert_exactly(backend, &old, &comparison.parent, &comparison.compared)? else { continue };
+        let deletes = change.deletes && change.after.is_none();
+        match if deletes { key.on_delete } else { key.on_update } {
+            // A default may equal the removed key.
+            action @ (ForeignAction::NoAction | ForeignAction::Restrict | ForeignAction::SetDefault) if checks => {
+                // If only a change of the primary key is known, the referenced columns may be the same.
+                restricts |=
+                    action == ForeignAction::Restrict && (deletes || change.after.is_some() || covers_primary_key);
+                checked.extend([comparison.entry(&old)?]);
+            }
+            ForeignAction::Cascade | ForeignAction::SetNull if deletes && acts => {
+                deleted.extend([comparison.entry(&old)?])
+            }
+            _ => {}
         }
     }
-    let mut remaining: Vec<_> = updates.into_iter().map(Some).collect();
-    let mut ordered = Vec::with_capacity(remaining.len());
-    while let Some(at) = ready.pop() {
-        ordered.extend(remaining[at].take());
-        ready.append(&mut followers[at]);
+    if checked.is_empty() && deleted.is_empty() {
+        return Ok(());
     }
-    Ok((ordered, remaining.into_iter().flatten().collect()))
+    let child = &cross_shard::lock_table_placement(backend, child.oid, deadline).await?;
+    check_no_children(backend, (table, &changes[..]), child, key, checked, restricts, deadline).await?;
+    run_delete_action(backend, child, key, deleted, deadline).await
 }
 
 /// Fails with 23503 if child rows reference removed keys. With `restricts`, it does so even if another parent row
@@ -480,55 +432,6 @@ async fn check_no_children(
     let Some(values) = first_referenced_key(backend, child, key, &missing, deadline).await? else { return Ok(()) };
     coordinator::validate_reads_of_tables(backend, [child.oid, table.oid], deadline).await?;
     Err(still_referenced_error(backend, (table, changes), &values, child, key)?.into())
-}
-
-/// Applies ON UPDATE CASCADE, SET NULL or SET DEFAULT to the children of one removed key.
-async fn update_children(
-    backend: &mut Backend,
-    child: &Arc<Table>,
-    key: &ForeignKey,
-    own: Vec<Datum>,
-    gone: &RemovedKey,
-    deadline: Option<Instant>,
-) -> Result<(), Failure> {
-    let comparison = KeyComparison::new(backend, child, key)?;
-    let set_columns = match key.set_on_delete.as_slice() {
-        [_, ..] if gone.deletes => &key.set_on_delete,
-        _ => &key.columns,
-    };
-    if child.clusters.len() > 1 && set_columns.iter().any(|column| distribution_columns(child).contains(column)) {
-        return match first_referenced_key(backend, child, key, &single_key(&comparison, &own)?, deadline).await? {
-            None => Ok(()),
-            Some(_) => Err(unsupported("a referential action that changes a DISTRIBUTED BY column").into()),
-        };
-    }
-    let action = gone.action(key);
-    // A replica set does not store such a default, and would write NULL.
-    let needs_coordinator = set_columns.iter().any(|column| child.columns[*column].has_coordinator_default());
-    if action == ForeignAction::SetDefault && needs_coordinator && !child.clusters.is_empty() {
-        return match first_referenced_key(backend, child, key, &single_key(&comparison, &own)?, deadline).await? {
-            None => Ok(()),
-            Some(_) => Err(unsupported("SET DEFAULT with a sequence or a user-defined function").into()),
-        };
-    }
-    let value = |(at, column): (usize, &usize)| {
-        let name = quote_ident(&child.columns[*column].name);
-        match action {
-            ForeignAction::Cascade => format!("{name} = ${}", key.columns.len() + at + 1),
-            ForeignAction::SetDefault => format!("{name} = DEFAULT"),
-            _ => format!("{name} = NULL"),
-        }
-    };
-    let set: Vec<String> = set_columns.iter().enumerate().map(value).collect();
-    let (name, refer) = (backend.qualified_table_name(child), comparison.condition(1));
-    let text = format!("UPDATE {name} SET {} WHERE {refer}", set.join(", "));
-    let mut values = own;
-    if let (ForeignAction::Cascade, Some(new)) = (action, &gone.new) {
-        values.extend_from_slice(new);
-    }
-    // The new values have the referenced types, so the statement applies the assignment casts.
-    let types = &[comparison.compared, comparison.parent].concat();
-    run_foreign_key_query(backend, child, None, &text, types, &[values], &[], deadline).await.map(drop)
 }
 
 /// Validates existing rows against the cross-shard foreign keys that an ALTER TABLE adds, validates or retypes.
@@ -622,9 +525,7 @@ async fn run_foreign_key_query(
     deadline: Option<Instant>,
 ) -> Result<Vec<Vec<Datum>>, Failure> {
     let all_types = types.iter().copied().cycle().take(rows.iter().map(Vec::len).sum());
-    let state = backend.remote_state.get_mut();
-    state.may_delete = text.starts_with("DELETE");
-    state.action_number += 1;
+    backend.remote_state.get_mut().may_delete = text.starts_with("DELETE");
     let Some(location) = TableLocation::of_table(table) else {
         cross_shard::advance_command(backend)?;
         backend.remote_state.get_mut().captures_locally = true;
@@ -656,10 +557,6 @@ async fn run_foreign_key_query(
 /// Returns the values of a key's columns, or `None` if one is NULL and the row references nothing.
 fn non_null_key(row: &[Datum], columns: &[usize]) -> Option<Vec<Datum>> {
     columns.iter().map(|column| Some(row[*column].clone()).filter(|value| !value.is_null())).collect()
-}
-
-fn single_key(comparison: &KeyComparison, values: &[Datum]) -> Result<KeyValues, SqlError> {
-    Ok([comparison.entry(values)?].into())
 }
 
 fn encode_columns(table: &Table, columns: &[usize], values: &[Datum]) -> Result<Vec<u8>, SqlError> {

@@ -9,17 +9,19 @@ use cairn_sql_short::foreign_key::{KeyTypes, cast, cast_exactly, compared_column
 use cairn_sql_types::key::KeyColumn;
 use cairn_sql_types::{Datum, SqlError, TypeId};
 
+use crate::dml::keyed::set_with_values;
+
 /// The types of a foreign key's columns.
-pub(super) struct KeyComparison {
-    pub(super) child: Vec<TypeId>,
-    pub(super) parent: Vec<TypeId>,
-    pub(super) compared: Vec<TypeId>,
+pub(crate) struct KeyComparison {
+    pub(crate) child: Vec<TypeId>,
+    pub(crate) parent: Vec<TypeId>,
+    pub(crate) compared: Vec<TypeId>,
     /// The SQL list of the referencing columns in the compared types.
-    pub(super) columns: String,
+    pub(crate) columns: String,
 }
 
 impl KeyComparison {
-    pub(super) fn new(backend: &Backend, child: &Table, key: &ForeignKey) -> Result<Self, SqlError> {
+    pub(crate) fn new(backend: &Backend, child: &Table, key: &ForeignKey) -> Result<Self, SqlError> {
         let catalog = backend.catalog();
         let parent = catalog.table(key.target).ok_or_else(|| SqlError::internal("referenced table does not exist"))?;
         let types = KeyTypes::of(child, key, parent);
@@ -32,12 +34,12 @@ impl KeyComparison {
     }
 
     /// Converts referencing values to the compared types, and returns them after their encoding.
-    pub(super) fn child_entry(&self, backend: &Backend, values: &[Datum]) -> Result<(Vec<u8>, Vec<Datum>), SqlError> {
+    pub(crate) fn child_entry(&self, backend: &Backend, values: &[Datum]) -> Result<(Vec<u8>, Vec<Datum>), SqlError> {
         self.entry(&convert(backend, values, &self.child, &self.compared)?)
     }
 
     /// Returns values of the compared types after their encoding.
-    pub(super) fn entry(&self, values: &[Datum]) -> Result<(Vec<u8>, Vec<Datum>), SqlError> {
+    pub(crate) fn entry(&self, values: &[Datum]) -> Result<(Vec<u8>, Vec<Datum>), SqlError> {
         let mut bytes = Vec::new();
         for (ty, value) in self.compared.iter().zip(values) {
             let part = KeyColumn { ty: *ty, order: KeyOrder::ASC, nullable: false };
@@ -47,13 +49,23 @@ impl KeyComparison {
     }
 
     /// Builds the condition that matches the child rows of `keys` parameter rows.
-    pub(super) fn condition(&self, keys: usize) -> String {
-        format!("({}) IN ({})", self.columns, parameter_rows(keys, self.compared.len(), 0))
+    pub(crate) fn condition(&self, keys: usize) -> String {
+        let rows = parameter_rows(keys, self.compared.len(), 0);
+        if keys == 1 { format!("({}) = {rows}", self.columns) } else { format!("({}) IN ({rows})", self.columns) }
+    }
+
+    /// Returns the position of the only replica set that can have child rows for these keys.
+    pub(crate) fn shard_of(&self, child: &Table, key: &ForeignKey, keys: &[Vec<Datum>]) -> Option<usize> {
+        let mut sets = keys
+            .iter()
+            .filter(|_| self.compared == self.child)
+            .map(|values| set_with_values(child, &key.columns, values));
+        sets.next()?.filter(|first| sets.all(|set| set == Some(*first)))
     }
 }
 
 /// Casts values to other types.
-pub(super) fn convert(
+pub(crate) fn convert(
     backend: &Backend,
     values: &[Datum],
     from: &[TypeId],
@@ -67,7 +79,7 @@ pub(super) fn convert(
 }
 
 /// Casts values to other types, if those can represent them exactly.
-pub(super) fn convert_exactly(
+pub(crate) fn convert_exactly(
     backend: &Backend,
     values: &[Datum],
     from: &[TypeId],

@@ -5,5 +5,5 @@ pub(crate) mod conflicts;
 pub(crate) mod cross_shard;
 pub(crate) mod foreign_keys;
 pub(crate) mod global_indexes;
-mod key_comparison;
+pub(crate) mod key_comparison;
 pub(crate) mod unique_keys;

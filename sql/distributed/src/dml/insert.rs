@@ -1,18 +1,18 @@
 //! INSERT into remote tables. The coordinator computes the rows and sends each to the replica set that owns its key.
 //!
 //! The text of ON CONFLICT and RETURNING is forwarded unchanged if it has the same meaning on the replica sets.
-//! Otherwise the coordinator deparses ON CONFLICT and evaluates RETURNING itself.
+//! Otherwise the Write operator runs the statement.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
 
 use cairn_sql_binder::plan_constants;
 use cairn_sql_binder::remote::{InsertClauses, RemoteDeparser, insert_clauses};
-use cairn_sql_binder::tree::{Insert, InsertSource, OutputColumn, Statement};
+use cairn_sql_binder::tree::{ConflictAction, Insert, InsertSource, OnConflict, OutputColumn, Statement};
 use cairn_sql_catalog::schema::{ForeignKey, Table};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Formats, NullClient};
-use cairn_sql_exec::execute::modify::{self, WriteResult};
+use cairn_sql_exec::execute::driver::Run;
 use cairn_sql_exec::execute::statements::{Completed, ResultOptions};
 use cairn_sql_exec::execute::{stages, suspended};
 use cairn_sql_exec::failure::Failure;
@@ -28,8 +28,7 @@ use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, Type, TypeId};
 
 use crate::constraints::{conflicts, cross_shard};
-use crate::dml::by_coordinator::{self, Returning};
-use crate::dml::row_by_row::{self, coordinator_upsert};
+use crate::dml::by_coordinator::has_coordinated_actions;
 use crate::participant::session_context;
 use crate::query::evaluate;
 use crate::query::partial;
@@ -38,6 +37,9 @@ use crate::state::RemoteStateExt;
 
 /// Number of row-change reports that a COPY accumulates before they are processed.
 const PENDING_REPORTS_MAX: usize = 200;
+
+/// An INSERT with DO NOTHING in place of its DO UPDATE.
+struct SkippingInsert(Insert);
 
 /// Evaluates the constant expressions of a write. As in PostgreSQL, their errors precede the use of sequence values.
 pub(crate) fn check_constants(backend: &Backend, write: &Prepared, params: &[Datum]) -> Result<(), SqlError> {
@@ -54,7 +56,7 @@ pub(crate) fn can_forward_insert_clauses(backend: &Backend, insert: &Insert, pre
         let is_renamed =
             prepared.bound.as_ref().is_some_and(|bound| bound.flags.through_view || bound.flags.numbers_tables);
         let mut statement = Statement::Insert(Box::new(insert.clone()));
-        !(prepared.is_fragment || is_renamed)
+        !(prepared.is_fragment || is_renamed || has_coordinated_actions(&statement, &backend.catalog()))
             && statement.insert_clauses_are_shippable(&prepared.text, &backend.catalog(), &insert.table)
     })
 }
@@ -81,60 +83,48 @@ pub(crate) async fn insert_with_forwarded_clauses(
     Ok(answer.finish())
 }
 
-/// Runs an INSERT whose ON CONFLICT or RETURNING text cannot be forwarded.
-pub(crate) async fn insert_with_deparsed_clauses(
-    backend: &mut Backend,
-    insert: &Insert,
-    write: &Prepared,
-    params: &[Datum],
-    deadline: Option<Instant>,
-) -> Result<WriteResult, Failure> {
-    let settled = modify::evaluate_conflict_subqueries(backend, write, params, deadline).await?;
-    let write = settled.as_ref().unwrap_or(write);
-    let insert = if let Some(Statement::Insert(settled)) = write.statement() { settled } else { insert };
-    let (into, rows) = compute_insert_rows(backend, insert, write, params, deadline).await?;
-    insert_computed_rows(backend, &Insert { columns: into, ..insert.clone() }, write, rows, params, deadline).await
+/// Returns the columns that are neither dropped nor generated.
+pub(super) fn writable_columns(table: &Table) -> Vec<usize> {
+    table.live_columns().filter(|(_, column)| !column.generated).map(|(at, _)| at).collect()
 }
 
-/// Inserts computed rows, which have values for all of `insert.columns`.
-pub(crate) async fn insert_computed_rows(
+/// Serves `RemoteRequest::Upsert`.
+pub(super) async fn upsert_rows(
     backend: &mut Backend,
+    Run { prepared, params, deadline, .. }: Run<'_>,
     insert: &Insert,
-    write: &Prepared,
     rows: Vec<Vec<Datum>>,
-    params: &[Datum],
-    deadline: Option<Instant>,
-) -> Result<WriteResult, Failure> {
-    if let Some(upsert) = coordinator_upsert(insert) {
-        return Box::pin(row_by_row::upsert_rows(backend, (insert, upsert), write, rows, params, deadline)).await;
-    }
-    let (table, into) = (&insert.table, &insert.columns);
-    by_coordinator::expect_row_movement(backend, write.statement())?;
+    updates: bool,
+) -> Result<Vec<Vec<Datum>>, Failure> {
+    let skipping = (!updates).then(|| {
+        prepared.attachment(|| {
+            let on_conflict =
+                insert.on_conflict.clone().map(|own| OnConflict { action: ConflictAction::Nothing, ..own });
+            SkippingInsert(Insert { on_conflict, source: InsertSource::Values(Vec::new()), ..insert.clone() })
+        })
+    });
+    let insert = skipping.as_ref().map_or(insert, |own| &own.0);
+    let (table, into) = (&insert.table, &writable_columns(&insert.table));
     let (catalog, settings) = (backend.catalog(), backend.bind_settings());
     let mut tail = backend.with_eval_context(|eval| {
         RemoteDeparser { catalog: &catalog, settings: &settings, eval, params }.conflict(insert)
     })?;
-    let returning = Returning { table, rel: insert.rel, targets: &insert.returning, checks: &insert.checks };
     let live: Vec<usize> = table.live_columns().map(|(at, _)| at).collect();
-    let mut columns = Vec::new();
-    if returning.is_wanted() {
-        let returned = |ty: Type| OutputColumn { name: "".into(), ty, source: None };
-        columns.push(returned(Type::plain(TypeId::XID)));
-        columns.extend(live.iter().map(|column| returned(table.columns[*column].ty)));
-        tail += " RETURNING own.xmax";
-        tail.extend(live.iter().map(|column| format!(", own.{}", quote_ident(&table.columns[*column].name))));
-    }
+    let types = [Type::plain(TypeId::XID)].into_iter().chain(live.iter().map(|column| table.columns[*column].ty));
+    let columns = Vec::from_iter(types.map(|ty| OutputColumn { name: "".into(), ty, source: None }));
+    tail += " RETURNING own.xmax";
+    tail.extend(live.iter().map(|column| format!(", own.{}", quote_ident(&table.columns[*column].name))));
+    let rows = Vec::from_iter(rows.into_iter().map(|row| Vec::from_iter(into.iter().map(|at| row[*at].clone()))));
     let rows = conflicts::reserve_arbiter_keys(backend, insert, into, route_rows(table, into, rows)?, deadline).await?;
     let formats = Formats::default();
     let (mut answer, frame) = (RemoteResult::buffered(&columns, &formats), InsertClauses { alias: "own", tail: &tail });
     insert_remote_rows(backend, table, into, rows, (frame, Vec::new()), &mut answer, deadline, &mut NullClient).await?;
-    // In RETURNING, the relation of the proposed row has a single column: `xmax`.
-    let proposed = insert.on_conflict.as_ref().and_then(|conflict| conflict.proposed());
-    let rows: Vec<_> = answer.held.rows.iter().map(|row| expand_row(table, &live, row[1..].iter().cloned())).collect();
-    let xmax = answer.held.rows.iter().map(|row| proposed.map(|rel| ((rel, 0), &row[0])).into_iter().collect());
-    let changed: Vec<_> = rows.iter().map(Vec::as_slice).zip(xmax).collect();
-    let written = by_coordinator::evaluate_returning(backend, &returning, &changed, params, deadline).await?;
-    Ok(WriteResult { count: answer.rows.unwrap_or(0), ..written })
+    let whole = |mut row: Vec<Datum>| {
+        let mut whole = expand_row(table, &live, row.split_off(1));
+        whole.append(&mut row);
+        whole
+    };
+    Ok(std::mem::take(&mut answer.held.rows).into_iter().map(whole).collect())
 }
 
 /// Computes the rows of an INSERT, including defaults. Also returns the columns that they have values for.

@@ -15,7 +15,7 @@ use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::moved_rows::MovingRows;
 use cairn_sql_exec::plan::prepare::bind_column_default;
 use cairn_sql_router::sharding::{
-    distribution_columns, encode_as_key, expand_row, parameter_rows, rows_per_statement, set_for_values, types_of,
+    distribution_columns, encode_as_key, parameter_rows, rows_per_statement, set_for_values, types_of,
 };
 use cairn_sql_short::eval_constant;
 use cairn_sql_types::functions::quote_ident;
@@ -36,6 +36,13 @@ pub(crate) fn row_id(set: usize, address: &Datum) -> Result<i64, SqlError> {
     Ok((set as i64) << ROW_ID_BITS | own)
 }
 
+/// Returns the position of the replica set that stores the rows with these values, if they include the distribution
+/// key.
+pub(crate) fn set_with_values(table: &Table, columns: &[usize], values: &[Datum]) -> Option<usize> {
+    let value = |column: &usize| columns.iter().position(|own| own == column).map(|at| values[at].clone());
+    set_for_values(table, &distribution_columns(table).iter().map(value).collect::<Option<Vec<_>>>()?).ok()
+}
+
 /// The row identity of a table: its primary key, or else its row id. Rows passed to the methods begin with these
 /// values.
 pub(crate) struct RowKey<'t>(pub(crate) &'t Table);
@@ -52,6 +59,25 @@ impl RowKey<'_> {
             ([], [Datum::Int8(id), ..]) => Ok(id.to_be_bytes().to_vec()),
             (key, _) => encode_as_key(self.0, key, row),
         }
+    }
+
+    /// Returns the key of a row that has all columns of the table, followed by any row id.
+    pub(crate) fn of_row(&self, row: &[Datum]) -> Vec<Datum> {
+        match self.0.primary_key() {
+            [] => row[self.0.columns.len()..].to_vec(),
+            key => key.iter().map(|column| row[*column].clone()).collect(),
+        }
+    }
+
+    /// Sorts rows by key. Those with equal keys keep their order.
+    pub(crate) fn sorted(&self, rows: Vec<Vec<Datum>>) -> Result<Vec<Vec<Datum>>, SqlError> {
+        if rows.len() < 2 {
+            return Ok(rows);
+        }
+        let mut keyed =
+            rows.into_iter().map(|row| Ok((self.bytes(&row)?, row))).collect::<Result<Vec<_>, SqlError>>()?;
+        keyed.sort_by(|a, b| a.0.cmp(&b.0));
+        Ok(keyed.into_iter().map(|(_, row)| row).collect())
     }
 
     /// Returns the key columns for remote SQL, in which the table has the alias `own`.
@@ -96,26 +122,22 @@ impl RowKey<'_> {
     }
 
     /// Groups rows by the replica sets that may store them, and converts their keys to the remote form.
-    fn group_by_set(
-        &self,
-        rows: impl Iterator<Item = Vec<Datum>>,
-    ) -> Result<BTreeMap<usize, Vec<Vec<Datum>>>, SqlError> {
+    fn group_by_set(&self, rows: impl Iterator<Item = Vec<Datum>>) -> BTreeMap<usize, Vec<Vec<Datum>>> {
         let (table, key) = (self.0, self.0.primary_key());
         let mut by_set: BTreeMap<usize, Vec<Vec<Datum>>> = BTreeMap::new();
         for mut row in rows {
-            let value = |column: &usize| key.iter().position(|own| own == column).map(|at| row[at].clone());
-            let sets = match (key, &row[0], distribution_columns(table).iter().map(value).collect::<Option<Vec<_>>>()) {
+            let sets = match (key, &row[0], set_with_values(table, key, &row)) {
                 ([], Datum::Int8(id), _) => {
                     let (set, own) = ((id >> ROW_ID_BITS) as usize, id & ((1 << ROW_ID_BITS) - 1));
                     row[0] = ctid_of(own);
                     set..set + 1
                 }
-                (.., Some(place)) => set_for_values(table, &place).map(|set| set..set + 1)?,
+                (.., Some(set)) => set..set + 1,
                 (.., None) => 0..table.clusters.len().max(1),
             };
             sets.for_each(|set| by_set.entry(set).or_default().push(row.clone()));
         }
-        Ok(by_set)
+        by_set
     }
 }
 
@@ -165,7 +187,7 @@ pub(crate) async fn run_for_keys(
     deadline: Option<Instant>,
 ) -> Result<Vec<Vec<Datum>>, Failure> {
     let (key, mut rows) = (RowKey(table), Vec::new());
-    for (set, keys) in key.group_by_set(keys.into_iter())? {
+    for (set, keys) in key.group_by_set(keys.into_iter()) {
         for keys in keys.chunks(rows_per_statement(key.len())) {
             let (text, values) = (text(&key.key_condition(keys.len(), key.len())), keys.concat());
             for mut row in
@@ -216,7 +238,7 @@ pub(crate) async fn fill_remote_column(
                 row.push(evaluate::evaluate_row(backend, &[], deadline, value).await?);
             }
             let _moving = MovingRows::begin(&backend.activity);
-            change_by_key(backend, table, RowOperation::Update(&[column]), &rows, false, deadline).await.map(drop)
+            change_by_key(backend, table, RowOperation::Update(&[column]), rows, deadline).await
         };
         batches::scan_remote_in_batches(backend, replica_set, &query, &key.types(), deadline, fill).await?;
     }
@@ -225,49 +247,32 @@ pub(crate) async fn fill_remote_column(
     Ok(())
 }
 
-/// Updates or deletes rows, whose keys must be distinct. For each row that existed, returns its position in `rows`,
-/// in ascending order. With `returns`, it also returns all columns of the new or deleted version.
+/// Updates or deletes rows, whose keys must be distinct.
 pub(crate) async fn change_by_key(
     backend: &mut Backend,
     table: &Table,
     change: RowOperation<'_>,
-    rows: &[Vec<Datum>],
-    returns: bool,
+    rows: Vec<Vec<Datum>>,
     deadline: Option<Instant>,
-) -> Result<Vec<(usize, Vec<Datum>)>, Failure> {
+) -> Result<(), Failure> {
     let key = RowKey(table);
     let assigned = if let RowOperation::Update(assigned) = change { assigned } else { &[] };
-    let types = [key.types(), types_of(table, assigned), vec![TypeId::INT8]].concat();
-    let live: Vec<usize> = table.live_columns().map(|(at, _)| at).filter(|_| returns).collect();
-    let answers = [vec![TypeId::INT8], types_of(table, &live)].concat();
-    let numbered = rows.iter().zip(0..).map(|(row, number)| [&row[..types.len() - 1], &[Datum::Int8(number)]].concat());
-    backend.remote_state.get_mut().may_delete = matches!(change, RowOperation::Delete);
-    let mut changed = Vec::new();
-    for (set, rows) in key.group_by_set(numbered)? {
+    let types = [key.types(), types_of(table, assigned)].concat();
+    for (set, rows) in key.group_by_set(rows.into_iter()) {
         for rows in rows.chunks(rows_per_statement(types.len())) {
-            let text = change.to_sql(&key, &backend.qualified_table_name(table), rows.len(), &live);
-            for row in
-                query_table_on_set(backend, (table, set), &text, (&types, &rows.concat()), &answers, deadline).await?
-            {
-                let mut row = row.into_iter();
-                let Some(Datum::Int8(number)) = row.next() else {
-                    return Err(SqlError::internal("remote row has no row number").into());
-                };
-                changed.push((number as usize, if returns { expand_row(table, &live, row) } else { Vec::new() }));
-            }
+            let text = change.to_sql(&key, &backend.qualified_table_name(table), rows.len());
+            query_table_on_set(backend, (table, set), &text, (&types, &rows.concat()), &[], deadline).await?;
         }
     }
-    changed.sort_by_key(|(number, _)| *number);
-    Ok(changed)
+    Ok(())
 }
 
 impl RowOperation<'_> {
-    /// Builds the remote statement for `rows` parameter rows, each with a key, new values and a row number. The
-    /// statement returns the row number and the columns `returned`.
-    fn to_sql(self, key: &RowKey<'_>, name: &str, rows: usize, returned: &[usize]) -> String {
+    /// Builds the remote statement for `rows` parameter rows, each with a key and new values.
+    pub(crate) fn to_sql(self, key: &RowKey<'_>, name: &str, rows: usize) -> String {
         let quoted = |column: &usize| quote_ident(&key.0.columns[*column].name);
         let assigned = if let RowOperation::Update(assigned) = self { assigned } else { &[] };
-        let width = key.len() + assigned.len() + 1;
+        let width = key.len() + assigned.len();
         // One row needs no join.
         let value = |at: usize| if rows == 1 { format!("${}", at + 1) } else { format!("found.column{}", at + 1) };
         let mut filter = vec![key.key_condition(rows, width)];
@@ -282,7 +287,6 @@ impl RowOperation<'_> {
             RowOperation::Update(_) => format!("UPDATE {name} AS own SET {}", set.collect::<Vec<_>>().join(", ")),
             RowOperation::Delete => format!("DELETE FROM {name} AS own"),
         };
-        let returned: String = returned.iter().map(|column| format!(", own.{}", quoted(column))).collect();
-        format!("{head}{found} WHERE {} RETURNING {}{returned}", filter.join(" AND "), value(width - 1))
+        format!("{head}{found} WHERE {}", filter.join(" AND "))
     }
 }

@@ -20,7 +20,7 @@ use cairn_txn::{Access, SnapshotPin, Timestamp};
 use tokio::task::JoinHandle;
 
 use crate::constraints::capture::ChangeCapture;
-use crate::constraints::cross_shard::{self, ChangeReport, CrossShardConstraints};
+use crate::constraints::cross_shard::{self, ChangeReport, CrossShardConstraints, UncheckedChanges};
 use crate::constraints::foreign_keys::DeferredCheck;
 use crate::participant::connection::RemoteSession;
 use crate::participant::databases::{self, DroppedDatabase};
@@ -86,8 +86,10 @@ pub(crate) struct DistributedState {
     pub(crate) requests: u64,
     /// The current command can delete rows.
     pub(crate) may_delete: bool,
-    /// Counts the foreign key queries and actions, so that reports show which changes came from one statement.
-    pub(crate) action_number: u64,
+    /// The row changes of the running statement whose foreign keys remain to be enforced.
+    pub(crate) unchecked: Vec<UncheckedChanges>,
+    /// The value of `cairn.delegated_keys` for the next request.
+    pub(crate) delegated_keys: String,
     /// Deferred foreign key checks.
     pub(crate) deferred_checks: Vec<DeferredCheck>,
     pub(crate) constraint_cache: Option<Rc<CrossShardConstraints>>,
@@ -104,6 +106,7 @@ pub(crate) struct DistributedState {
 pub(crate) struct SavedStatementState {
     capture_mark: cairn_txn::WriteMark,
     only_reads: bool,
+    unchecked: Vec<UncheckedChanges>,
     change_reports: Vec<ChangeReport>,
     relocating_table: Option<Oid>,
     captures_locally: bool,
@@ -244,6 +247,7 @@ impl DistributedState {
         SavedStatementState {
             capture_mark: self.capture.mark,
             only_reads: std::mem::take(&mut self.only_reads),
+            unchecked: std::mem::take(&mut self.unchecked),
             change_reports: std::mem::take(&mut self.change_reports),
             relocating_table: self.relocating_table.take(),
             captures_locally: std::mem::take(&mut self.captures_locally),
@@ -258,6 +262,7 @@ impl DistributedState {
         let SavedStatementState {
             capture_mark,
             only_reads,
+            unchecked,
             change_reports,
             relocating_table,
             captures_locally,
@@ -265,20 +270,24 @@ impl DistributedState {
             catalog_before_ddl,
         } = statement;
         (self.only_reads, self.change_reports, self.relocating_table) = (only_reads, change_reports, relocating_table);
-        (self.captures_locally, self.reserved_keys) = (captures_locally, reserved_keys);
+        (self.captures_locally, self.reserved_keys, self.unchecked) = (captures_locally, reserved_keys, unchecked);
         (self.capture.mark, self.catalog_before_ddl) = (capture_mark, catalog_before_ddl);
     }
 
     /// Discards the pending row-change reports and key reservations.
     pub(crate) fn discard_change_reports(&mut self) {
         self.change_reports.clear();
+        self.unchecked.clear();
         self.captures_locally = false;
         self.reserved_keys.clear();
     }
 
     /// Returns whether there may be row changes or key reservations to process.
     pub(crate) fn has_pending_changes(&self) -> bool {
-        !self.change_reports.is_empty() || !self.reserved_keys.is_empty() || self.captures_locally
+        !self.change_reports.is_empty()
+            || !self.unchecked.is_empty()
+            || !self.reserved_keys.is_empty()
+            || self.captures_locally
     }
 
     /// Discards the transaction's SET CONSTRAINTS commands.
@@ -372,13 +381,11 @@ pub(crate) async fn acquire_participant(
 /// Returns a remote session after its statement, and collects its row-change reports.
 pub(crate) fn release_participant(backend: &mut Backend, mut participant: Participant) {
     let state = backend.remote_state.get_mut();
-    let (replica_set, deletes, action_number) =
-        (participant.replica_set.clone(), state.may_delete, state.action_number);
+    let (replica_set, deletes) = (participant.replica_set.clone(), state.may_delete);
     let report = participant.remote.change_reports.drain(..).map(|report| ChangeReport {
         replica_set: replica_set.clone(),
         payload: report,
         deletes,
-        action_number,
     });
     state.change_reports.extend(report);
     state.put_back(participant);

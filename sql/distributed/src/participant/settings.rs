@@ -97,6 +97,8 @@ fn variable_settings(backend: &mut Backend, replica_set: &str) -> Result<Vec<(&'
     };
     let mut settings = Vec::from_iter((!capture.is_empty()).then_some((CAPTURE_SETTING, capture)));
     settings.extend(participant_memory_budget(backend).map(|value| (MEMORY_BUDGET, value)));
+    let delegated = &backend.remote_state.get().delegated_keys;
+    settings.extend((!delegated.is_empty()).then(|| ("cairn.delegated_keys", delegated.clone())));
     settings.extend(table_locks::fence_setting(backend)?);
     settings.extend(backend.remote_views.participant_setting().map(|(_, value)| ("cairn.views", value)));
     Ok(settings)

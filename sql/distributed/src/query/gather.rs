@@ -46,7 +46,7 @@ pub(crate) async fn gather_remote_rows(
 }
 
 /// Replaces the remote tables that satisfy `wanted` by their rows.
-async fn inline_remote_tables(
+pub(crate) async fn inline_remote_tables(
     backend: &mut Backend,
     statement: &mut Statement,
     wanted: impl Fn(&TableReference) -> bool,

@@ -10,12 +10,12 @@ use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::execute::modify;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_router::placement::TableLocation;
-use cairn_sql_router::route::{Route, possible_keys, route_statement, route_table};
+use cairn_sql_router::route::{Route, route_statement, route_table};
 use cairn_sql_router::sharding::distribution_columns;
 use cairn_sql_types::{Datum, SqlError};
 
+use crate::dml::by_coordinator::{has_coordinated_actions, may_need_coordinator};
 use crate::dml::relocate::check_distribution_key_update;
-use crate::dml::row_by_row;
 use crate::participant::session_context;
 
 /// Returns the replica sets that can each run the unchanged statement independently, or `None` if it needs the
@@ -34,7 +34,6 @@ pub(crate) fn pushdown_targets(
         {
             return Ok(None);
         }
-        statement if row_by_row::updates_referenced_keys(backend, statement, params) => return Ok(None),
         _ if location.sets.len() == 1 => return Ok(Some(location.sets.clone())),
         _ if prepared.is_staged() => return Ok(None),
         Statement::Insert(_) | Statement::Merge(_) => return Ok(None),
@@ -49,16 +48,6 @@ pub(crate) fn pushdown_targets(
     // A write that involves only one table can run independently on each replica set.
     let is_apart = mentions == 1 && !matches!(statement, Statement::Query(_));
     Ok((route.sets.len() == 1 || is_apart && !statement.has_volatile_init_plan()).then_some(route.sets))
-}
-
-/// Calls `possible_keys` with the session's settings.
-pub(crate) fn keys_from_conditions(
-    backend: &Backend,
-    mention: &TableReference,
-    columns: &[usize],
-    params: &[Datum],
-) -> Option<Vec<Vec<u8>>> {
-    backend.with_eval_context(|context| Ok(possible_keys(context, mention, columns, params))).ok()?
 }
 
 /// Calls `route_table` with the session's settings.
@@ -90,10 +79,14 @@ pub(crate) fn can_push_down(backend: &Backend, prepared: &Prepared, statement: &
         // Triggers fire on the coordinator.
         let hides_writes = flags.staged || matches!(statement, Statement::Merge(_));
         let may_call = hides_writes && catalog.tables().any(|table| !table.triggers.is_empty());
+        let mut written =
+            prepared.tables().iter().filter(|used| used.write).filter_map(|used| catalog.table(used.table));
         !(flags.sessions
             || flags.numbers_tables
             || flags.through_view
             || may_call
+            || has_coordinated_actions(statement, &catalog)
+            || flags.staged && written.any(|table| may_need_coordinator(table, &catalog))
             || modify::fires_triggers(backend, prepared))
             && statement.is_shippable(&prepared.text, &catalog, &tables)
             && !session_context::may_be_shadowed(backend, &tables, &prepared.text)

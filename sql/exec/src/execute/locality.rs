@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use cairn_sql_binder::tree::{Expr, InsertSource, Statement};
+use cairn_sql_binder::tree::Statement;
 use cairn_sql_router::placement::{Placement, StatementLocation, TableLocation, locate_tables};
 use cairn_sql_types::{Datum, SqlError};
 
@@ -76,15 +76,9 @@ pub fn rows_moved_error(prepared: &Prepared) -> SqlError {
     serialization_failure(message)
 }
 
-/// Returns whether `run_remote_write` runs this write. It does for remote tables, and for key changes that cascade
-/// to other replica sets.
-pub fn writes_by_key(backend: &Backend, prepared: &Prepared, params: &[Datum]) -> bool {
+/// Returns whether `run_remote_write` runs this write, which is the same as [`writes_remote_table`].
+pub fn writes_by_key(_: &Backend, prepared: &Prepared, _: &[Datum]) -> bool {
     writes_remote_table(prepared)
-        || backend.core.has_remote_tiers()
-            && prepared
-                .statement()
-                .is_some_and(|statement| backend.remote.updates_referenced_keys(backend, statement, params))
-            && !modify::fires_triggers(backend, prepared)
 }
 
 /// Returns whether a statement and its foreign keys involve only tables on this replica set.
@@ -97,32 +91,8 @@ pub(crate) fn stays_on_shard(backend: &Backend, prepared: &Prepared) -> bool {
     !has_remote_tables(backend, prepared) && followers.all(|table| table.clusters.is_empty())
 }
 
-/// Returns whether the coordinator must run a write in steps, because it involves remote tables and its triggers or
-/// routines run statements between its rows. A view's INSTEAD OF triggers need no steps, because only their own
-/// statements write rows.
-#[inline]
+/// Returns whether a write involves remote tables, and its triggers or routines may run statements between its rows.
 pub fn needs_write_steps(backend: &Backend, prepared: &Prepared) -> bool {
-    let fires_triggers = || {
-        modify::fires_triggers(backend, prepared)
-            && !stays_on_shard(backend, prepared)
-            && prepared.statement().and_then(Statement::target).is_some_and(|table| !table.has_instead_triggers())
-    };
-    backend.core.has_remote_tiers() && (fires_triggers() || calls_routines_between_rows(backend, prepared))
-}
-
-/// Returns whether a write to a remote table calls routines that may read its earlier rows, and can run in steps.
-fn calls_routines_between_rows(backend: &Backend, prepared: &Prepared) -> bool {
-    if !writes_remote_table(prepared) || !remote_routines::routine_calls(backend, prepared).may_see_writes {
-        return false;
-    }
-    let returning = match prepared.statement() {
-        Some(Statement::Insert(insert)) => match &insert.source {
-            InsertSource::Values(rows) if rows.len() == 1 => return false,
-            _ => &insert.returning,
-        },
-        Some(Statement::Update(update)) => &update.returning,
-        Some(Statement::Delete(delete)) => &delete.returning,
-        _ => return false,
-    };
-    !returning.iter().any(|target| target.expr.any(Expr::is_subquery))
+    modify::fires_triggers(backend, prepared) && !stays_on_shard(backend, prepared)
+        || writes_remote_table(prepared) && remote_routines::routine_calls(backend, prepared).may_see_writes
 }

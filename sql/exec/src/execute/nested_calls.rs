@@ -12,6 +12,7 @@ use std::time::Instant;
 
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::acl::{Kind, Privileges};
+use cairn_sql_short::distributed::request::RemoteRequest;
 use cairn_sql_types::functions::{procedure, replication};
 use cairn_sql_types::large::offloaded;
 use cairn_sql_types::{Datum, SqlError, SqlState};
@@ -20,6 +21,7 @@ use cairn_txn::SuspendedStatement;
 use crate::auth::parameters::denied;
 use crate::auth::role_switch::RoleSwitch;
 use crate::backend::Backend;
+use crate::execute::driver::Run;
 use crate::failure::{Failure, txn_error};
 use crate::scopes::SuspendedFrame;
 
@@ -239,6 +241,22 @@ impl OuterStatement {
             active.txn.continue_statement(self.statement);
         }
     }
+}
+
+/// Serves the request of a write to remote tables, and returns its rows if it has an answer. Its statements are nested
+/// in the write, but share the write's pending constraint checks.
+pub(crate) async fn serve_remote_request(
+    backend: &mut Backend,
+    run: Run<'_>,
+    request: RemoteRequest,
+) -> Result<Option<Vec<Vec<Datum>>>, Failure> {
+    let has_answer = !matches!(request, RemoteRequest::Store(..));
+    let outer = suspend_execution(backend, false)?;
+    backend.remote.continue_statement(backend, outer.remote);
+    let rows = backend.remote.serve_write(backend, run, request).await;
+    let remote = backend.remote.suspend_statement(backend);
+    OuterStatement { remote, ..outer }.resume(backend);
+    Ok(has_answer.then_some(rows?))
 }
 
 /// Executes a call while its statement is set aside.

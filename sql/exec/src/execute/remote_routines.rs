@@ -8,8 +8,6 @@ use std::sync::Arc;
 
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::{Catalog, Oid};
-use cairn_sql_parser::lexer::token::TokenKind;
-use cairn_sql_parser::lexer::tokenize;
 use cairn_sql_short::TriggerEvent;
 use cairn_sql_types::SqlError;
 use cairn_sql_types::kernel::Volatility;
@@ -18,15 +16,12 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use crate::backend::Backend;
 use crate::plan::prepared::Prepared;
 
-/// A statement or subquery that accesses a table contains one of these words.
-const STATEMENT_WORDS: [&str; 8] = ["select", "table", "insert", "update", "delete", "merge", "perform", "execute"];
-
 /// A session's record of the routines that run during such writes.
 #[derive(Debug, Default)]
 pub struct RemoteRoutines {
     /// For each table, the number of statements of VOLATILE routines that have read it and that have written it.
     accesses: FxHashMap<Oid, [u64; 2]>,
-    /// Set while the coordinator runs foreign key actions.
+    /// Unused.
     pub postponed: Option<PostponedTriggers>,
 }
 
@@ -58,20 +53,13 @@ pub fn routine_calls(backend: &Backend, prepared: &Prepared) -> RoutineCalls {
 
 /// Returns whether a routine's body contains a statement or a subquery, or names a user-defined routine.
 pub fn may_access_tables(catalog: &Catalog, routine: Oid) -> bool {
-    let Some(Ok(tokens)) = catalog.routine(routine).map(|routine| tokenize(&routine.body)) else { return true };
-    let words = tokens.iter().filter_map(|token| match &token.kind {
-        TokenKind::Word(word) | TokenKind::Quoted(word) => Some(&**word),
-        _ => None,
-    });
-    let words: FxHashSet<&str> = words.collect();
-    STATEMENT_WORDS.iter().any(|word| words.contains(word))
-        || catalog.routines().any(|other| words.contains(other.name.as_str()))
+    cairn_sql_binder::remote::writes::may_access_tables(catalog, routine)
 }
 
 /// Counts the tables of a statement, if a VOLATILE routine or a trigger runs it.
 pub fn count_accesses(backend: &mut Backend, prepared: &Prepared) {
     let is_nested = backend.statement.frame.call_depth > 0 || backend.activity.trigger_depth.get() > 0;
-    if is_nested && backend.statement.frame.inherited_view.is_none() && backend.remote_routines.postponed.is_none() {
+    if is_nested && backend.statement.frame.inherited_view.is_none() {
         for used in prepared.tables() {
             backend.remote_routines.accesses.entry(used.table).or_default()[usize::from(used.write)] += 1;
         }
@@ -85,7 +73,26 @@ pub struct TableWatch {
     accesses: [u64; 2],
 }
 
+/// Starts watching the remote table that the suspended statement writes, before a routine or trigger runs.
+pub(crate) fn watch_written_table(backend: &Backend) -> Option<TableWatch> {
+    let (table, _) = backend.statement.scratch.execution.as_ref()?.written_remote_table()?;
+    Some(TableWatch::begin(backend, table))
+}
+
 impl TableWatch {
+    /// Tells the suspended statement if its table has been written. Fails if a routine has missed its buffered rows.
+    pub(crate) fn report_to_write(&self, backend: &mut Backend) -> Result<(), SqlError> {
+        let is_written = self.is_written(backend);
+        let Some(execution) = &mut backend.statement.scratch.execution else { return Ok(()) };
+        if is_written {
+            execution.record_nested_write();
+        }
+        match execution.written_remote_table() {
+            Some((_, true)) => self.refuse_access(backend, "a statement that must write its rows together"),
+            _ => Ok(()),
+        }
+    }
+
     /// Starts watching.
     pub fn begin(backend: &Backend, table: &Arc<Table>) -> Self {
         Self {
@@ -113,8 +120,7 @@ impl TableWatch {
     }
 }
 
-/// The trigger events of foreign key actions. The coordinator runs an action before it deletes the referenced row, as one
-/// statement for each such row. The AFTER triggers must wait for the deletion, and statement triggers must fire once.
+/// Orders the trigger events of foreign key actions that run before their cause. The server does not use it.
 #[derive(Debug, Default)]
 pub struct PostponedTriggers {
     /// The BEFORE STATEMENT events that have fired.

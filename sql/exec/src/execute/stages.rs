@@ -15,7 +15,6 @@ use cairn_txn::ReadView;
 
 use crate::backend::Backend;
 use crate::execute::locality;
-use crate::execute::modify;
 use crate::execute::select::{self, RunningQuery};
 use crate::execute::suspended::PendingRows;
 use crate::failure::Failure;
@@ -270,24 +269,12 @@ async fn run_stage(
         let items = stage.with_items().ok_or_else(|| SqlError::unsupported("a WITH item in this statement"))?;
         items.splice(0..0, read);
     }
-    let mut part = Rc::new(statement_fragment(prepared, stage)?);
-    if part.query().is_some() {
-        part = fetch_and_lock_rows(backend, part, params, deadline).await?;
-    } else if backend.accesses_remote_tables(&part) && !locality::writes_by_key(backend, &part, params) {
-        part = backend.remote.gather_remote_rows(backend, part, params, deadline).await?;
-    }
-    let rows = match part.query() {
-        Some(_) => select::collect_query(backend, &part, params, deadline).await?.rows,
-        None if locality::needs_write_steps(backend, &part) => {
-            backend.dispatcher.stage_with_triggers(backend, &part, params, deadline).await?.into()
-        }
-        None if locality::writes_by_key(backend, &part, params) => {
-            backend.remote.run_remote_write(backend, &part, params, deadline).await?.rows.into()
-        }
-        None => {
-            let (plan, _) = modify::choose_write_plan(backend, &part)?;
-            modify::collect_write(backend, &plan, &part, params, None, deadline).await?.rows.into()
-        }
+    let part = Rc::new(statement_fragment(prepared, stage)?);
+    let rows: Rows = if part.query().is_some() {
+        let part = fetch_and_lock_rows(backend, part, params, deadline).await?;
+        select::collect_query(backend, &part, params, deadline).await?.rows.into()
+    } else {
+        backend.remote.run_remote_write(backend, &part, params, deadline).await?.rows
     };
     backend.statement.scratch.discard_progress();
     backend.offloaded.clear();
@@ -295,7 +282,7 @@ async fn run_stage(
     let core = backend.core.clone();
     let active = backend.state.active().expect("a transaction is running");
     core.with_shard(|shard| shard.settle_statement(&mut active.txn));
-    Ok(rows.into())
+    Ok(rows)
 }
 
 /// The view that a staged statement reads, saved while one of its stages runs statements of its own.

@@ -144,6 +144,7 @@ impl Backend {
         });
         begun.map_err(txn_error)?;
         let decoded = self.settings.decoded();
+        self.statement.scratch.delegated_keys.clone_from(&decoded.delegated_keys);
         if decoded.captured_tables.is_some() || decoded.views.0 != 0 || self.core.has_remote_tiers() {
             self.remote.begin_change_capture(self);
             remote_views::begin_statement(self);

@@ -5,6 +5,8 @@
 //!   UPDATE t SET a = u.x FROM u WHERE ...     SELECT t.key, u.x, <u's columns in RETURNING> FROM t, u WHERE ...
 //! ```
 
+mod remote;
+
 use std::sync::Arc;
 
 use cairn_sql_binder::KeyQuery;
@@ -21,12 +23,13 @@ use super::expression::register_column;
 use super::{Builder, Rows, Stream};
 use crate::exec::external::ExternalRows;
 use crate::exec::register::RegisterId;
-use crate::explain::Explain;
+use crate::explain::{Explain, NodeKind};
 use crate::plan::references::compile_checks;
 use crate::plan::{NotShort, Planned, inserted_values, lock_for};
 use crate::shape::{IndexRef, TableShape};
 use crate::write::operator::{Action, Conflict, ConflictUpdate, Write, WritePlan};
 use crate::write::policies::PolicyPlan;
+use crate::write::remote::RemoteTarget;
 use crate::write::routing::RoutingPlan;
 
 /// A write that lacks only its constraints and RETURNING.
@@ -45,18 +48,20 @@ impl Builder<'_> {
     /// Builds a write. Its row is that of RETURNING. Also returns the row query, if the core does not find the rows.
     pub(super) fn write(&mut self, statement: &Statement, rows: Rows) -> Planned<(Stream, Option<Query>)> {
         let aliases = self.aliases.len();
+        let remote = self.remote_target(statement)?;
         let (draft, checks, returning): (_, &[BoundCheck], &[Target]) = match statement {
             Statement::Insert(insert) => (self.insert(insert, rows)?, &insert.checks, &insert.returning),
             Statement::Update(update) => {
-                let draft = self.change((&update.table, update.rel), Event::Update, update.key_query(), rows)?;
+                let draft =
+                    self.change((&update.table, update.rel), Event::Update, update.key_query(), rows, &remote)?;
                 (draft, &update.checks, &update.returning)
             }
             Statement::Delete(delete) => (
-                self.change((&delete.table, delete.rel), Event::Delete, delete.key_query(), rows)?,
+                self.change((&delete.table, delete.rel), Event::Delete, delete.key_query(), rows, &remote)?,
                 &[],
                 &delete.returning,
             ),
-            Statement::Merge(merge) => (self.merge(merge, rows)?, &merge.checks, &[]),
+            Statement::Merge(merge) => (self.merge(merge, rows, &remote)?, &merge.checks, &[]),
             _ => return Err(NotShort("this statement in WITH")),
         };
         if draft.table.is_partitioned() && draft.row_query.is_some() && !matches!(statement, Statement::Insert(_)) {
@@ -74,8 +79,18 @@ impl Builder<'_> {
         let policies = self.policy_checks(checks, rel)?;
         let routing = table.is_partitioned().then(|| self.routing(statement, table, (rel, checks)));
         let checks = if routing.is_some() { Vec::new() } else { compile_checks(checks, rel)? };
-        let plan =
-            WritePlan { schema, checks, policies, input: input.output(), target, actions, merge, conflict, routing };
+        let plan = WritePlan {
+            schema,
+            checks,
+            policies,
+            input: input.output(),
+            target,
+            actions,
+            merge,
+            conflict,
+            routing,
+            remote,
+        };
         let stream = Stream {
             node: Write::plan(input.node, plan),
             explain: explain.over(input.explain),
@@ -171,7 +186,10 @@ impl Builder<'_> {
             InsertSource::Values(values) => {
                 let (input, row) = match values.as_slice() {
                     [row] => (self.values([], 1, "Result")?, Some(row.clone())),
-                    _ => (self.values(values.iter().flatten(), values.len(), "Values Scan on \"*VALUES*\"")?, None),
+                    _ => (
+                        self.values(values.iter().flatten(), values.len(), NodeKind::scan("Values Scan", "*VALUES*"))?,
+                        None,
+                    ),
                 };
                 self.profile.has_row_source = has_query(values);
                 (self.draft_over(written, input), row)
@@ -209,7 +227,11 @@ impl Builder<'_> {
         event: Event,
         found: KeyQuery,
         rows: Rows,
+        remote: &Option<RemoteTarget>,
     ) -> Planned<Draft<'s>> {
+        if let Some(remote) = remote {
+            return self.remote_change(written, event, found, remote);
+        }
         let (KeyQuery { query, key_columns, assigned, others }, tables) = (found, self.tables.len());
         let mut draft = self.draft(written, &query, rows)?;
         // The core must read the rows of the target table anyway, to lock and write them.
@@ -223,8 +245,12 @@ impl Builder<'_> {
         Ok(draft)
     }
 
-    fn merge<'s>(&mut self, merge: &'s Merge, rows: Rows) -> Planned<Draft<'s>> {
-        let mut draft = self.draft((&merge.table, merge.rel), &merge.row_query(), rows)?;
+    fn merge<'s>(&mut self, merge: &'s Merge, rows: Rows, remote: &Option<RemoteTarget>) -> Planned<Draft<'s>> {
+        let written = (&merge.table, merge.rel);
+        let mut draft = match remote {
+            Some(target) => self.draft(written, &remote::merge_query(merge, target)?, Rows::Given)?,
+            None => self.draft(written, &merge.row_query(), rows)?,
+        };
         let inputs = self.new_register();
         (draft.merge, self.profile.has_row_source) = (Some(inputs), true);
         for (number, clause) in merge.clauses.iter().enumerate() {

@@ -4,10 +4,13 @@
 use std::sync::Arc;
 
 use cairn_base::key::KeyWriter;
+use cairn_sql_binder::remote::writes::may_access_tables;
 use cairn_sql_binder::tree::{BoundCheck, Expr, RelId};
 use cairn_sql_binder::{BindSettings, Binder};
 use cairn_sql_catalog::partition::ColumnMap;
+use cairn_sql_catalog::routine::called_routines;
 use cairn_sql_catalog::schema::{ForeignAction, ForeignKey, Oid, Table};
+use cairn_sql_catalog::trigger::{Event, Trigger};
 use cairn_sql_types::SqlError;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_txn::LockMode;
@@ -18,6 +21,7 @@ use crate::eval::{Code, Source, compile};
 use crate::foreign_key::KeyTypes;
 use crate::partition::PartitionConstraint;
 use crate::shape::{IndexRef, TableShape};
+use crate::write::remote::keys::operator_runs;
 
 /// The written table, followed by all tables that referential actions can modify.
 pub(crate) struct WriteSchema {
@@ -43,6 +47,10 @@ pub(crate) struct WriteTable {
     pub(crate) fires_triggers: bool,
     /// The WHEN conditions that only compare settings, by the OID of their trigger.
     pub(crate) trigger_switches: Vec<(u32, Code)>,
+    /// If the table is remote: the triggers that may access tables while a row is written.
+    pub(crate) observers: Vec<Arc<Trigger>>,
+    /// Whether a cross-shard foreign key references it.
+    pub(crate) has_remote_children: bool,
 }
 
 /// One CHECK constraint. Source 0 is the new row.
@@ -98,6 +106,8 @@ pub(crate) struct ChildKey {
     pub(crate) inherited: Option<ColumnMap>,
     /// The defaults of the referencing columns, for SET DEFAULT.
     pub(crate) defaults: Vec<(usize, Code)>,
+    /// If the key crosses shards or the table is remote: whether the operator runs its ON DELETE and ON UPDATE actions.
+    pub(crate) remote: Option<[bool; 2]>,
 }
 
 /// An index that begins with a foreign key's columns.
@@ -127,7 +137,10 @@ impl Planner<'_> {
                 true => self.children(table, &mut pending)?,
                 false => Vec::new(),
             };
-            let looked_at = table.foreign_keys.iter().filter(|key| !table.references_off && !key.apart);
+            let looked_at = table
+                .foreign_keys
+                .iter()
+                .filter(|key| !table.references_off && !key.apart && table.clusters.is_empty());
             let parents = looked_at.map(|key| self.parent(key)).collect::<Result<_, _>>()?;
             let not_null = table.live_columns().filter(|(_, column)| column.not_null).map(|(at, _)| at).collect();
             // The statement carries the checks of its own table. Referential actions need them for other tables, and
@@ -141,6 +154,8 @@ impl Planner<'_> {
             let partition = PartitionConstraint::of(table, self.catalog);
             let partition = partition.map_err(|_| NotShort("a partition key that cannot be bound"))?;
             schema.tables.push(WriteTable {
+                observers: self.observers(table),
+                has_remote_children: children.iter().any(|child| child.key.apart),
                 shape,
                 parents,
                 children,
@@ -153,6 +168,16 @@ impl Planner<'_> {
             });
         }
         Ok(schema)
+    }
+
+    fn observers(&self, table: &Table) -> Vec<Arc<Trigger>> {
+        let observes = |trigger: &&Arc<Trigger>| {
+            let in_condition = trigger.condition.as_deref().into_iter().flat_map(called_routines);
+            in_condition
+                .chain(trigger.before.then_some(Oid(trigger.routine)))
+                .any(|own| may_access_tables(self.catalog, own))
+        };
+        table.triggers.iter().filter(|own| own.row && !table.clusters.is_empty()).filter(observes).cloned().collect()
     }
 
     fn table(&self, oid: Oid) -> Result<&Arc<Table>, NotShort> {
@@ -241,7 +266,10 @@ impl Planner<'_> {
         for (target, (child, constraint)) in targets.flat_map(|own| own.referenced_by.iter().map(move |by| (own, by))) {
             let child_table = self.table(*child)?;
             let Some(key) = child_table.foreign_keys.iter().find(|key| key.oid == *constraint) else { continue };
-            if key.apart {
+            let runs =
+                || [Event::Delete, Event::Update].map(|event| operator_runs(self.catalog, child_table, key, event));
+            let remote = (key.apart || !table.clusters.is_empty()).then(runs);
+            if !table.clusters.is_empty() && remote == Some([false; 2]) {
                 continue;
             }
             let position = match pending.iter().position(|oid| oid == child) {
@@ -270,6 +298,7 @@ impl Planner<'_> {
                 inherited: (owner.oid != *child).then(|| ColumnMap::new(owner, child_table)),
                 defaults: self.set_defaults(child_table, key)?,
                 key: own,
+                remote,
             });
         }
         Ok(children)

@@ -10,6 +10,8 @@ use cairn_txn::LockMode;
 
 use super::change::{Change, Origin};
 use super::references::{Referring, RemovedKey};
+use super::remote::request::{RemoteRequest, RowFilter};
+use super::remote::{self, RemoteRow};
 use super::routing::capture_for_parent;
 use super::row_writer::RowWriter;
 use super::rows::Writer;
@@ -25,6 +27,8 @@ pub(super) struct Cascade {
     removed: RemovedKey,
     /// The keys of the current batch that remain to be changed.
     keys: std::vec::IntoIter<Vec<u8>>,
+    /// With a remote key: the rows that remain to be changed, once the session has locked them.
+    remote_rows: Option<std::vec::IntoIter<RemoteRow>>,
     /// The index key after which the next batch starts.
     after: Option<Vec<u8>>,
     is_last_batch: bool,
@@ -35,7 +39,15 @@ pub(super) struct Cascade {
 
 impl Cascade {
     pub(super) fn new(removed: RemovedKey) -> Self {
-        Self { removed, keys: Vec::new().into_iter(), after: None, is_last_batch: false, values: None, current: None }
+        Self {
+            removed,
+            keys: Vec::new().into_iter(),
+            remote_rows: None,
+            after: None,
+            is_last_batch: false,
+            values: None,
+            current: None,
+        }
     }
 
     /// Runs the action, or resumes it.
@@ -44,6 +56,9 @@ impl Cascade {
         let reference = &plan.schema.tables[self.removed.table].children[self.removed.child];
         let (key, is_update) = (&reference.key, self.removed.new.is_some());
         let action = if is_update { key.on_update } else { key.on_delete };
+        if self.removed.is_delegated {
+            return self.lock_referring(reference, writer, cx);
+        }
         if matches!(action, ForeignAction::NoAction | ForeignAction::Restrict) {
             return self.check_unreferenced(reference, action, writer, cx);
         }
@@ -55,6 +70,22 @@ impl Cascade {
         if reference.inherited.is_none() {
             writer.fire_before_statement(reference.child, event, &columns, cx)?;
         }
+        if reference.remote.is_some() && self.remote_rows.is_none() {
+            let filter = || RowFilter::Referencing(Box::new(key.clone()), self.removed.old.clone());
+            let rows = remote::ask(cx, || RemoteRequest::Lock(shape.table.clone(), filter()))?;
+            let is_observed =
+                remote::is_observed(&plan.schema.tables[reference.child], event, &columns, cx.exec.replica);
+            remote::begin_rows(&shape.table, rows.len() > 1, is_observed, cx);
+            self.remote_rows = Some(Vec::from_iter(rows.into_iter().map(|row| RemoteRow::new(row, cx))).into_iter());
+            self.is_last_batch = !shape.table.clusters.is_empty();
+        }
+        if event == Event::Update
+            && self.values.is_none()
+            && self.remote_rows.as_ref().is_some_and(|rows| rows.len() > 0)
+        {
+            self.values =
+                Some(writer.step(cx, |_, writer, _| Ok(self.new_values(reference, action, &columns, writer)?))?);
+        }
         loop {
             if let Some(change) = &mut self.current {
                 if writer.change(change, cx)?
@@ -64,9 +95,13 @@ impl Cascade {
                 }
                 self.current = None;
             }
+            remote::store_if_due(cx)?;
             writer.test_conditions(cx)?;
             let change = |key| Change::new(reference.child, key, self.values.clone(), (&columns, lock), Origin::Action);
-            self.current = self.keys.next().map(change);
+            self.current = match self.remote_rows.as_mut().and_then(Iterator::next) {
+                Some(row) => Some(change(Vec::new()).of_remote(row)),
+                None => self.keys.next().map(change),
+            };
             if self.current.is_some() {
                 continue;
             }
@@ -82,8 +117,8 @@ impl Cascade {
             })?;
             (self.keys, self.is_last_batch, self.after) = (batch.keys.into_iter(), batch.last.is_none(), batch.last);
         }
-        // The default may equal the removed key.
-        if action == ForeignAction::SetDefault && self.values.is_some() {
+        // The default may equal the removed key. The session checks that for a remote key.
+        if action == ForeignAction::SetDefault && self.values.is_some() && reference.remote.is_none() {
             writer.step(cx, |_, writer, buffers| match writer.is_referred(reference, &self.removed.old)? {
                 true => self.refuse(reference, ForeignAction::NoAction, writer, buffers),
                 false => Ok(()),
@@ -91,6 +126,25 @@ impl Cascade {
         }
         if reference.inherited.is_none() {
             writer.queue_after_statement(reference.child, event, &columns, cx);
+        }
+        Ok(())
+    }
+
+    /// Locks the referencing rows for the coordinator, whose own search sees only the transaction's snapshot.
+    fn lock_referring(
+        &mut self,
+        reference: &ChildKey,
+        writer: &mut RowWriter,
+        cx: &mut Context<'_, '_>,
+    ) -> Result<(), Stop> {
+        while !self.is_last_batch {
+            self.after = writer.step(cx, |_, writer, _| {
+                let batch = writer.referring_after(reference, &self.removed.old, false, self.after.as_deref())?;
+                let space = writer.shape(reference.child).table.space;
+                batch.keys.iter().try_for_each(|key| writer.lock_row(space, key, LockMode::NoKeyUpdate))?;
+                Ok(batch.last)
+            })?;
+            self.is_last_batch = self.after.is_none();
         }
         Ok(())
     }

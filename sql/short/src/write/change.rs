@@ -7,9 +7,10 @@ use cairn_sql_catalog::trigger::Event;
 use cairn_sql_types::Datum;
 use cairn_txn::LockMode;
 
+use super::remote::{self, RemoteRow};
 use super::row_writer::RowWriter;
 use super::rows::Writer;
-use super::triggers::{Timing, live_values};
+use super::triggers::{Timing, live_part, live_values};
 use crate::api::Stop;
 use crate::exec::Context;
 use crate::exec::lock::{check_unchanged, read_in_view};
@@ -20,7 +21,7 @@ use crate::scratch::WriteBuffers;
 /// A change in progress.
 pub(super) struct Change {
     /// The position of the table in the write's schema.
-    table: usize,
+    pub(super) table: usize,
     pub(super) key: Vec<u8>,
     /// The new values, or `None` for a deletion.
     pub(super) values: Option<Vec<(usize, Datum)>>,
@@ -32,6 +33,8 @@ pub(super) struct Change {
     is_checked: bool,
     /// If the deletion moves the row to another partition, its new version.
     pub(super) moved_to: Option<Vec<Datum>>,
+    /// The old row, if the table is remote.
+    pub(super) remote: Option<Box<RemoteRow>>,
 }
 
 /// How the row was found.
@@ -72,7 +75,13 @@ impl Change {
             stage: Stage::Start,
             is_checked: false,
             moved_to: None,
+            remote: None,
         }
+    }
+
+    /// Makes it the change of a remote row.
+    pub(super) fn of_remote(self, old: RemoteRow) -> Self {
+        Self { remote: Some(Box::new(old)), ..self }
     }
 
     /// Turns an update into the deletion that moves its row to another partition.
@@ -80,7 +89,7 @@ impl Change {
         (self.values, self.lock, self.stage, self.moved_to) = (None, LockMode::Update, Stage::Start, Some(new));
     }
 
-    fn event(&self) -> Event {
+    pub(super) fn event(&self) -> Event {
         if self.values.is_some() { Event::Update } else { Event::Delete }
     }
 
@@ -103,6 +112,9 @@ impl RowWriter {
     pub(super) fn change(&mut self, change: &mut Change, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
         if !self.fire_before_change(change, cx)? || !self.is_unmodified(change, cx)? {
             return Ok(false);
+        }
+        if let Some(old) = &change.remote {
+            return self.change_remote(change, &old.values, cx).map(|()| true);
         }
         if self.policies.is_some()
             && !change.is_checked
@@ -128,6 +140,9 @@ impl RowWriter {
         })?;
         if !is_found {
             return Ok(false);
+        }
+        if self.plan.schema.tables[change.table].has_remote_children {
+            remote::report_local_change(&self.plan.schema.tables[change.table], change.event(), cx)?;
         }
         let (shape, buffers) = (&self.plan.schema.tables[change.table].shape, &cx.exec.scratch.write);
         let counter = if change.values.is_some() { RelationCounter::Updated } else { RelationCounter::Deleted };
@@ -159,13 +174,18 @@ impl RowWriter {
         let shape = self.plan.schema.tables[change.table].shape.clone();
         if matches!(change.stage, Stage::Start) {
             if !self.is_unmodified(change, cx)?
-                || !self.step(cx, |_, writer, buffers| change.lock_and_read(writer, buffers))?
+                || change.remote.is_none()
+                    && !self.step(cx, |_, writer, buffers| change.lock_and_read(writer, buffers))?
             {
                 return Ok(false);
             }
-            change.stage = Stage::Triggers(live_values(&shape, &cx.exec.scratch.write.old)?);
+            change.stage = Stage::Triggers(match &change.remote {
+                Some(old) => live_part(&shape.table, &old.values),
+                None => live_values(&shape, &cx.exec.scratch.write.old)?,
+            });
         }
         let Stage::Triggers(old) = &change.stage else { return Ok(true) };
+        let timing = Timing::before_row(change.event(), &change.assigned);
         let columns = || shape.table.live_columns().map(|(column, _)| column);
         let proposed = |values: &Vec<(usize, Datum)>| {
             let value = |(column, old): (usize, &Datum)| match values.iter().find(|(own, _)| *own == column) {
@@ -190,12 +210,19 @@ impl RowWriter {
 
     /// Returns whether the row is still as the statement found it. As in PostgreSQL, a row that the statement itself has
     /// changed is skipped, and one that its functions or triggers have changed is an error.
-    fn is_unmodified(&self, change: &Change, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
+    fn is_unmodified(&self, change: &mut Change, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
         let (space, view) = (self.plan.schema.tables[change.table].shape.table.space, cx.state.view);
-        if change.origin == Origin::Action {
+        if let Some(old) = &mut change.remote {
+            let is_scanned = matches!(change.origin, Origin::Scan | Origin::Merge);
+            let is_own = is_scanned && cx.state.changed.contains(&(space, change.key.clone()));
+            if !is_own && old.refresh(&self.plan.schema.tables[change.table].shape.table, cx)?
+                || change.origin == Origin::Action
+            {
+                return Ok(!old.values.is_empty());
+            }
+        } else if change.origin == Origin::Action {
             return Ok(true);
-        }
-        if !cx.exec.txn.has_written_since(&view, space, &change.key) {
+        } else if !cx.exec.txn.has_written_since(&view, space, &change.key) {
             if change.origin != Origin::Conflict && cx.exec.txn.is_ahead_of(&view) {
                 let seen = read_in_view((cx.exec.shard, cx.exec.txn), view, space, &change.key)?;
                 check_unchanged((cx.exec.shard, cx.exec.txn), view, (space, &change.key), seen.as_deref())?;

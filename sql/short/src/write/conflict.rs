@@ -71,7 +71,12 @@ pub(super) fn find_conflict(
 
 /// Encodes the arbiter key of a proposed row into `out`. Returns `false` if the row cannot conflict, because the key
 /// has a NULL or the row does not satisfy the index predicate.
-fn encode(writer: &Writer<'_>, which: IndexRef, values: &[Datum], out: &mut Vec<u8>) -> Result<bool, SqlError> {
+pub(super) fn encode(
+    writer: &Writer<'_>,
+    which: IndexRef,
+    values: &[Datum],
+    out: &mut Vec<u8>,
+) -> Result<bool, SqlError> {
     let shape = writer.shape(0);
     out.clear();
     match which {

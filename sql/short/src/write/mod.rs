@@ -17,6 +17,8 @@
 //!
 //! *Unique keys* are checked immediately for each row, as in PostgreSQL, under a lock on the key. The check reads the
 //! newest version at every isolation level and holds until the transaction ends.
+//!
+//! *Remote tables* take the same steps on their coordinator, and only the storage of a row differs: see [`remote`].
 
 mod actions;
 mod change;
@@ -28,6 +30,7 @@ pub(crate) mod messages;
 pub(crate) mod operator;
 pub(crate) mod policies;
 mod references;
+pub(crate) mod remote;
 pub(crate) mod routing;
 mod row_writer;
 mod rows;

@@ -9,6 +9,8 @@ use cairn_txn::LockMode;
 use super::change::{Change, Origin};
 use super::conflict::Outcome;
 use super::encode_given;
+use super::remote::upsert::{Upsert, Upserted};
+use super::remote::{self, RemoteRow, RemoteTarget};
 use super::routing::{Routed, Router, RoutingPlan};
 use super::row_writer::RowWriter;
 use super::triggers::ViewRow;
@@ -35,6 +37,8 @@ pub(crate) struct WritePlan {
     pub(crate) conflict: Option<Conflict>,
     /// Present if the target is partitioned.
     pub(crate) routing: Option<Arc<RoutingPlan>>,
+    /// Present if the target is remote.
+    pub(crate) remote: Option<RemoteTarget>,
 }
 
 /// What happens to one input row.
@@ -82,6 +86,8 @@ pub(crate) struct Write {
 
 /// The next step for the current row.
 enum Step {
+    /// Preparing the buffer of a remote target.
+    Begin,
     /// Firing the BEFORE STATEMENT triggers, from this action on.
     Start(usize),
     Fetch,
@@ -96,6 +102,10 @@ enum Step {
     Conflict,
     Change(Change),
     Instead(ViewRow),
+    /// Storing a written remote row, if it must not wait for the others.
+    Store,
+    /// Sending proposed rows to the shards.
+    Upsert(Box<Upsert>),
 }
 
 impl Write {
@@ -107,7 +117,7 @@ impl Write {
             values: plan.actions.iter().map(|action| Evaluator::new(&action.values)).collect(),
             conflict_filter: plan.conflict_update().map(|update| Evaluator::new(&update.filter)),
             router: Router::new(&plan),
-            step: Step::Start(0),
+            step: if plan.remote.is_some() { Step::Begin } else { Step::Start(0) },
             plan: plan.clone(),
         })
     }
@@ -149,6 +159,7 @@ impl WritePlan {
         let mut key = Vec::new();
         match cx.state.registers[self.target].source().key().filter(|_| self.conflict.is_some()) {
             Some(conflicting) => key.extend_from_slice(conflicting),
+            None if self.conflict.is_some() && self.remote.is_some() => {}
             None => encode_given(shape, cx.state.registers[self.input].values(), &mut key)?,
         }
         let origin = match (&self.conflict, self.merge) {
@@ -157,11 +168,16 @@ impl WritePlan {
             (None, None) => Origin::Scan,
         };
         let changes = (action.event == Event::Update).then(|| values.collect());
-        Ok(Step::Change(Change::new(0, key, changes, (&action.columns, action.lock), origin)))
+        let change = Change::new(0, key, changes, (&action.columns, action.lock), origin);
+        let Some(remote) = &self.remote else { return Ok(Step::Change(change)) };
+        Ok(Step::Change(change.of_remote(match origin {
+            Origin::Conflict => RemoteRow::new(cx.state.registers[self.target].values().to_vec(), cx),
+            _ => remote.old_row(&shape.table, cx.state.registers[self.input].values()),
+        })))
     }
 
     /// Stores `xmax` for RETURNING, which is zero unless ON CONFLICT updated the row.
-    fn set_xmax(&self, is_update: bool, cx: &mut Context<'_, '_>) {
+    pub(super) fn set_xmax(&self, is_update: bool, cx: &mut Context<'_, '_>) {
         if let Some(update) = self.conflict_update() {
             cx.register(update.excluded).values_mut().push(Datum::Oid(is_update.into()));
         }
@@ -175,6 +191,10 @@ impl Operator for Write {
         loop {
             let mut is_written = false;
             self.step = match &mut self.step {
+                Step::Begin => {
+                    plan.remote.iter().for_each(|remote| writer.begin_remote(remote, cx));
+                    Step::Start(0)
+                }
                 Step::Start(at) => match writer.statement_events().get(*at) {
                     Some((event, assigned)) => {
                         writer.fire_before_statement(0, *event, assigned, cx)?;
@@ -183,7 +203,10 @@ impl Operator for Write {
                     None => Step::Fetch,
                 },
                 Step::Fetch if self.input.next(cx)? => plan.select_action(cx)?.map_or(Step::Fetch, Step::Evaluate),
-                Step::Fetch => break,
+                Step::Fetch => match Upsert::take(true, cx) {
+                    Some(upsert) => Step::Upsert(upsert),
+                    None => break,
+                },
                 Step::Evaluate(action) => {
                     let mut step = plan.begin(&plan.actions[*action], self.values[*action].values(cx)?, cx)?;
                     if let Some(router) = &mut self.router {
@@ -207,6 +230,21 @@ impl Operator for Write {
                     let is_moved = self.router.as_ref().is_some_and(|router| router.is_moving);
                     writer.check_inserted_row(row, is_moved, cx)?;
                     Step::Insert(std::mem::take(row))
+                }
+                Step::Insert(row) if plan.remote.is_some() => match plan.conflict {
+                    Some(_) => Upsert::propose(row, writer, cx)?.map_or(Step::Fetch, Step::Upsert),
+                    None => writer.insert_remote(row, cx).map(|()| Step::Store)?,
+                },
+                Step::Upsert(upsert) => match upsert.advance(writer, cx)? {
+                    Upserted::Row => return Ok(true),
+                    Upserted::Conflict => Step::Conflict,
+                    Upserted::Done if upsert.is_last => break,
+                    Upserted::Done => Step::Fetch,
+                },
+                Step::Store => {
+                    remote::store_if_due(cx)?;
+                    is_written = true;
+                    Step::Fetch
                 }
                 Step::Insert(row) => {
                     self.router.iter().try_for_each(|router| router.check_triggers_kept(row, cx))?;
@@ -240,6 +278,10 @@ impl Operator for Write {
                     };
                     match routed {
                         Routed::Moves(row) => Step::Route(row),
+                        Routed::Done(true) if plan.remote.is_some() => {
+                            plan.set_xmax(true, cx);
+                            Step::Store
+                        }
                         Routed::Done(is_changed) => {
                             is_written = is_changed;
                             plan.set_xmax(true, cx);

@@ -20,6 +20,7 @@ use cairn_sql_types::{Datum, SqlError};
 use cairn_txn::{Direction, KeyRange, LockMode};
 
 use super::messages;
+use super::remote::keys::delegated_name;
 use super::rows::Writer;
 use super::triggers::QueuedTriggers;
 use crate::api::Stop;
@@ -54,6 +55,8 @@ pub(crate) struct RemovedKey {
     pub(super) child: usize,
     pub(super) old: Vec<Datum>,
     pub(super) new: Option<Vec<Datum>>,
+    /// Whether this participant leaves the action or the check to its coordinator.
+    pub(super) is_delegated: bool,
 }
 
 /// The maximum number of rows that one search for referencing rows visits.
@@ -87,6 +90,9 @@ impl Writer<'_> {
                 }
                 continue;
             }
+            if self.is_delegated(table, key) {
+                continue;
+            }
             if self.deferrals.is_deferred(key.oid, key.deferral) {
                 self.defer_check(table, key.oid, key.deferral, DueReason::Refers);
                 continue;
@@ -105,6 +111,13 @@ impl Writer<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether this participant leaves a foreign key of the table `child` to its coordinator.
+    #[inline]
+    fn is_delegated(&self, child: usize, key: &ForeignKey) -> bool {
+        self.delegated_keys
+            .is_some_and(|keys| keys.contains(&delegated_name(self.catalog, &self.shape(child).table, key)))
     }
 
     /// Returns the row's foreign key values, or `None` if they reference nothing. Enforces MATCH FULL.
@@ -153,7 +166,14 @@ impl Writer<'_> {
         if self.replica {
             return Ok(());
         }
-        let key = &self.schema.tables[table].children[child].key;
+        let reference = &self.schema.tables[table].children[child];
+        if reference
+            .remote
+            .is_some_and(|runs| !runs[usize::from(after.is_some())] || self.context.host.is_moving_rows())
+        {
+            return Ok(());
+        }
+        let key = &reference.key;
         let columns = &key.target_columns;
         let Some(old) = values_of(before, columns)? else { return Ok(()) };
         let new = match after {
@@ -167,9 +187,10 @@ impl Writer<'_> {
             }
         };
         let action = if new.is_some() { key.on_update } else { key.on_delete };
+        let is_delegated = self.is_delegated(reference.child, key);
         match action == ForeignAction::NoAction && self.deferrals.is_deferred(key.oid, key.deferral) {
             true => self.defer_check(table, key.oid, key.deferral, DueReason::IsReferred),
-            false => self.events.push(Event::Child(RemovedKey { table, child, old, new })),
+            false => self.events.push(Event::Child(RemovedKey { table, child, old, new, is_delegated })),
         }
         Ok(())
     }

@@ -123,8 +123,18 @@ impl RoutingPlan {
             Conflict { arbiters, exclusions, update }
         });
         let (actions, input, target) = (parent.actions.iter().map(action).collect(), parent.input, self.register);
-        let plan =
-            WritePlan { schema, checks, policies: None, input, target, actions, merge: None, conflict, routing: None };
+        let plan = WritePlan {
+            schema,
+            checks,
+            policies: None,
+            input,
+            target,
+            actions,
+            merge: None,
+            conflict,
+            routing: None,
+            remote: None,
+        };
         Ok(PartitionWrite { map, plan: Arc::new(plan) })
     }
 }

@@ -33,6 +33,8 @@ pub(crate) struct RowWriter {
     /// The number of events that have been taken from the queue, and the one in progress.
     pub(super) taken: usize,
     current: Option<Pending>,
+    /// With remote writes: the position before which no referential action remains in the queue.
+    pub(super) next_action: usize,
     /// The AFTER ROW event of the last written row, until its WHEN conditions have been tested.
     pub(super) untested: Option<Box<QueuedTriggers>>,
     /// The calls that the current step has made, for example in a CHECK constraint.
@@ -57,6 +59,7 @@ impl RowWriter {
             events: Blocks::default(),
             taken: 0,
             current: None,
+            next_action: 0,
             untested: None,
             log,
             policies,
@@ -80,6 +83,7 @@ impl RowWriter {
         let (view, mut buffers) = (exec.txn.set_view(None), std::mem::take(&mut exec.scratch.write));
         let mut writer = Writer::new(exec, &self.plan.schema);
         (writer.subs, writer.events) = (Some(&cx.state.results), std::mem::take(&mut self.events));
+        writer.delegated_keys = writer.delegated_keys.filter(|_| !self.is_in_action);
         let result = cx.state.results.with_log(&mut self.log, || work(&self.plan, &mut writer, &mut buffers));
         self.events = writer.events;
         exec.scratch.write = buffers;
@@ -125,7 +129,7 @@ impl RowWriter {
     /// Processes the queued events, including those that referential actions add. Returns `false` if events remain, because
     /// another writer has triggers that must fire first.
     pub(crate) fn finish(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
-        while let Some(mut pending) = self.current.take().or_else(|| self.take_event(cx)) {
+        while let Some(mut pending) = self.take_event(cx)? {
             self.is_in_action = matches!(pending, Pending::Action(_));
             let done = match &mut pending {
                 Pending::Check(event) => self.step(cx, |_, writer, buffers| writer.check(event, buffers)),
@@ -140,23 +144,29 @@ impl RowWriter {
         Ok(self.taken == self.events.len())
     }
 
-    fn take_event(&mut self, cx: &mut Context<'_, '_>) -> Option<Pending> {
-        while self.taken < self.events.len() {
+    fn take_event(&mut self, cx: &mut Context<'_, '_>) -> Result<Option<Pending>, Stop> {
+        while self.current.is_none() {
+            if cx.state.remote.is_some() {
+                self.store_before_event(cx)?;
+            }
+            if self.taken == self.events.len() {
+                break;
+            }
             if let Event::Triggers(queued) = self.events.get(self.taken)
                 && queued.sequence > cx.state.statement_events.taken
             {
                 break;
             }
             self.taken += 1;
-            return Some(match std::mem::replace(self.events.get_mut(self.taken - 1), Event::Placeholder) {
+            return Ok(Some(match std::mem::replace(self.events.get_mut(self.taken - 1), Event::Placeholder) {
                 Event::Child(removed) => Pending::Action(Box::new(Cascade::new(removed))),
                 Event::Triggers(queued) => match queued.into_request(cx) {
                     Some(request) => Pending::Triggers(Some(request)),
                     None => continue,
                 },
                 check => Pending::Check(check),
-            });
+            }));
         }
-        None
+        Ok(self.current.take())
     }
 }

@@ -33,6 +33,8 @@ pub(crate) struct Writer<'a> {
     pub(crate) schema: &'a WriteSchema,
     /// Whether foreign keys are skipped because `session_replication_role` is `replica`.
     pub(crate) replica: bool,
+    /// On a participant: the foreign keys that are left to the coordinator.
+    pub(crate) delegated_keys: Option<&'a str>,
     /// The transaction's state of deferrable constraints.
     pub(crate) deferrals: &'a mut Deferrals,
     /// The checks queued until the statement has written its rows.
@@ -52,6 +54,7 @@ impl<'a> Writer<'a> {
             row_ids: context.row_ids,
             schema,
             replica: context.replica,
+            delegated_keys: context.scratch.delegated_keys.as_deref(),
             deferrals: context.deferrals,
             events: Blocks::default(),
         }
@@ -131,10 +134,35 @@ impl<'a> Writer<'a> {
         self.constraints(0, self.schema.tables[0].not_null.iter().copied(), checks, Source::Values(values))
     }
 
+    /// Computes the generated columns of a remote row. Its shard checks the constraints, but knows no view's check
+    /// option.
+    pub(super) fn prepare_remote_row(
+        &self,
+        table: usize,
+        values: &mut [Datum],
+        checks: &[Check],
+    ) -> Result<(), SqlError> {
+        self.generate(table, values)?;
+        match checks.iter().any(|check| check.view) {
+            true => self.constraints(
+                table,
+                self.schema.tables[table].not_null.iter().copied(),
+                checks,
+                Source::Values(values),
+            ),
+            false => Ok(()),
+        }
+    }
+
     /// Computes the generated columns of a new row of the target table.
     #[inline]
     pub(crate) fn compute_generated(&self, values: &mut [Datum]) -> Result<(), SqlError> {
-        let target = &self.schema.tables[0];
+        self.generate(0, values)
+    }
+
+    #[inline]
+    fn generate(&self, table: usize, values: &mut [Datum]) -> Result<(), SqlError> {
+        let target = &self.schema.tables[table];
         // Generated columns cannot refer to each other, so their order does not matter.
         for (column, code) in &target.generated {
             let sources = [Source::Values(values)];

@@ -7,6 +7,7 @@ mod locks;
 mod remote_sessions;
 mod routing;
 mod snapshots;
+mod triggers;
 
 use cairn_tests::{Client, Server, eventually};
 

@@ -146,8 +146,6 @@ fn transition_table_names(
         return refuse("transition tables cannot be specified for triggers with more than one event");
     } else if !syntax.columns.is_empty() {
         return refuse("transition tables cannot be specified for triggers with column lists");
-    } else if !table.clusters.is_empty() {
-        return Err(SqlError::unsupported("a trigger with transition tables on a remote table"));
     }
     for given in &syntax.transition_tables {
         let (word, other, events_text) =

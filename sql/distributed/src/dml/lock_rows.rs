@@ -1,0 +1,119 @@
+//! Finds and locks the remote rows that the Write operator asks for while it runs.
+
+use std::sync::Arc;
+
+use cairn_sql_binder::tree::Statement;
+use cairn_sql_catalog::Catalog;
+use cairn_sql_catalog::functions::index_key_text;
+use cairn_sql_catalog::schema::{Index, IndexColumn, Table};
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::execute::driver::Run;
+use cairn_sql_exec::execute::stages::Rows;
+use cairn_sql_exec::failure::Failure;
+use cairn_sql_router::sharding::{expand_row, types_of};
+use cairn_sql_short::distributed::request::RowFilter;
+use cairn_sql_types::functions::quote_ident;
+use cairn_sql_types::{Datum, TypeId};
+
+use crate::constraints::cross_shard;
+use crate::constraints::key_comparison::{KeyComparison, convert_exactly};
+use crate::dml::keyed::{self, RowKey, set_with_values};
+use crate::state::RemoteStateExt;
+
+/// A condition on a table's rows, with its parameters.
+struct Search {
+    condition: String,
+    types: Vec<TypeId>,
+    values: Vec<Datum>,
+    /// The only shard that can have such rows.
+    shard: Option<usize>,
+}
+
+/// Serves `RemoteRequest::Lock`.
+pub(super) async fn lock(
+    backend: &mut Backend,
+    run: Run<'_>,
+    table: &Arc<Table>,
+    filter: RowFilter,
+) -> Result<Rows, Failure> {
+    if table.clusters.is_empty() {
+        backend.require_catalog_shard()?;
+        backend.remote_state.get_mut().captures_locally = true;
+        cross_shard::advance_command(backend)?;
+        return Ok(Rows::new());
+    }
+    let (key, live) = (RowKey(table), Vec::from_iter(table.live_columns().map(|(at, _)| at)));
+    let ((list, returned), name) = (key.select_list(&live), backend.qualified_table_name(table));
+    let select = |condition: &str| format!("SELECT {list} FROM {name} AS own WHERE {condition} FOR NO KEY UPDATE");
+    let mut rows = Rows::new();
+    let search = match filter {
+        RowFilter::SameKey(row) => {
+            rows = keyed::run_for_keys(backend, table, vec![key.of_row(&row)], select, &returned, run.deadline).await?;
+            None
+        }
+        RowFilter::Conflicting(row) => {
+            let arbiter = match run.prepared.statement() {
+                Some(Statement::Insert(insert)) => {
+                    insert.on_conflict.as_ref().and_then(|own| table.index(own.arbiter?))
+                }
+                _ => None,
+            };
+            Some(conflicting(&backend.catalog(), table, arbiter.map(|index| &**index), &live, &row))
+        }
+        RowFilter::Referencing(key, values) => {
+            let comparison = KeyComparison::new(backend, table, &key)?;
+            convert_exactly(backend, &values, &comparison.parent, &comparison.compared)?.map(|values| Search {
+                condition: comparison.condition(1),
+                shard: comparison.shard_of(table, &key, std::slice::from_ref(&values)),
+                types: comparison.compared,
+                values,
+            })
+        }
+    };
+    if let Some(Search { condition, types, values, shard }) = search {
+        let (text, params) = (select(&condition), (&types[..], &values[..]));
+        for set in shard.map_or(0..table.clusters.len(), |set| set..set + 1) {
+            for mut row in
+                keyed::query_table_on_set(backend, (&**table, set), &text, params, &returned, run.deadline).await?
+            {
+                key.globalize(set, &mut row)?;
+                rows.push(row);
+            }
+        }
+    }
+    let whole = |mut row: Vec<Datum>| {
+        let mut whole = expand_row(table, &live, row.split_off(key.len()));
+        whole.extend(row.pop().filter(|_| table.primary_key().is_empty()));
+        whole
+    };
+    Ok(key.sorted(rows)?.into_iter().map(whole).collect())
+}
+
+/// Describes the row that has the same key as `row` in an index, or else in the primary key.
+fn conflicting(catalog: &Catalog, table: &Table, index: Option<&Index>, live: &[usize], row: &[Datum]) -> Search {
+    let plain: Vec<usize> = match index {
+        Some(index) => index.columns.iter().filter_map(IndexColumn::column).collect(),
+        None => table.primary_key().to_vec(),
+    };
+    let expressions = index.iter().flat_map(|index| &index.columns).filter(|part| part.column().is_none());
+    let expressions =
+        Vec::from_iter(expressions.map(|part| catalog.with_all_names(&index_key_text(table, part), &[]).into_owned()));
+    let given = if expressions.is_empty() { &plain[..] } else { live };
+    let numbered =
+        || given.iter().zip(1usize..).map(|(at, number)| (*at, quote_ident(&table.columns[*at].name), number));
+    let equal = |(at, name, number): (usize, String, usize)| {
+        if row[at].is_null() { format!("{name} IS NULL") } else { format!("{name} = ${number}") }
+    };
+    let mut parts = Vec::from_iter(numbered().filter(|(at, ..)| plain.contains(at)).map(equal));
+    let proposed = Vec::from_iter(numbered().map(|(_, name, number)| format!("${number} AS {name}"))).join(", ");
+    let operator = if index.is_some_and(|index| index.nulls_equal) { "IS NOT DISTINCT FROM" } else { "=" };
+    parts.extend(
+        expressions.iter().map(|key| format!("({key}) {operator} (SELECT {key} FROM (SELECT {proposed}) AS new)")),
+    );
+    parts.extend(
+        index.and_then(|index| index.predicate.as_ref()).map(|only| format!("({})", catalog.with_all_names(only, &[]))),
+    );
+    let values_of = |columns: &[usize]| Vec::from_iter(columns.iter().map(|at| row[*at].clone()));
+    let shard = set_with_values(table, &plain, &values_of(&plain));
+    Search { condition: parts.join(" AND "), types: types_of(table, given), values: values_of(given), shard }
+}
