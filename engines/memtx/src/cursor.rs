@@ -9,13 +9,15 @@
 //!                                                        ^ position: the next row to give out
 //! ```
 
-use std::ops::Bound;
+use std::ops::{Bound, ControlFlow};
 
 use cairn_base::fault;
 use cairn_engine_api::{Cursor, Direction, EngineError, Entry, KeyRange, Timestamp};
 use smallvec::SmallVec;
 
 use crate::art::{VersionRef, Walk};
+use crate::blocks::BlockKey;
+use crate::merged_walk::walk_merged;
 use crate::space::Space;
 use crate::sync::{Arc, Guard, pin};
 
@@ -27,8 +29,10 @@ const ROUND_GROWTH: usize = 3;
 const ROUND_ROWS_MAX: usize = 256;
 /// A round ends when it has copied this many bytes.
 const ROUND_BYTES_MAX: usize = 64 << 10;
-/// The maximum number of keys, visible or not, that a round examines. This bounds how long the epoch stays pinned.
+/// The maximum number of invisible keys that a round examines. This bounds how long the epoch stays pinned.
 const ROUND_KEYS_MAX: usize = 4096;
+/// In a space with dead ranges, a round ends after this many invisible keys, so that the next can skip a range.
+const ROUND_DEAD_KEYS_MAX: usize = 32;
 /// The initial buffer capacity, chosen so that a first round of small rows needs one allocation.
 const BUFFER_BYTES_MIN: usize = 256;
 /// The number of leaves that a walk finds and prefetches before reading them. Reading each one immediately would stall
@@ -38,7 +42,7 @@ pub(crate) const GROUP_KEYS_MAX: usize = 64;
 const LENGTHS_BYTES: usize = size_of::<u64>();
 
 /// Newest versions of consecutive keys.
-type Group<'g> = SmallVec<[VersionRef<'g>; GROUP_KEYS_MAX]>;
+pub(crate) type Group<'g> = SmallVec<[VersionRef<'g>; GROUP_KEYS_MAX]>;
 
 /// A cursor over one space at one snapshot.
 #[derive(Debug)]
@@ -79,22 +83,86 @@ impl SpaceCursor {
         }
     }
 
-    /// Copies the next rows. Wait-free: the round's limits bound the work, regardless of concurrent writes.
+    /// Returns whether at most `rounds` rounds show that the range has no visible row.
+    pub(crate) fn proves_empty(mut self, rounds: usize, guard: &Guard) -> bool {
+        for _ in 0..rounds {
+            if self.at_end || !self.buffer.is_empty() {
+                break;
+            }
+            self.fill(guard);
+        }
+        self.at_end && self.buffer.is_empty()
+    }
+
+    /// Copies the next rows. The round's limits bound the work.
     fn fill(&mut self, guard: &Guard) {
         self.buffer.clear();
         self.position = 0;
-        let mut walk = self.space.tree.walk(self.from.as_ref().map(Vec::as_slice), self.direction, guard);
-        if let Some(key) = self.copy_round(&mut walk) {
-            self.continue_behind(key);
+        self.skip_dead_range(guard);
+        if !(self.space.blocks.is_empty(guard) && self.fill_from_tree(guard)) {
+            self.fill_merged(guard);
         }
         self.round_rows = (self.round_rows * ROUND_GROWTH).min(ROUND_ROWS_MAX);
     }
 
-    /// Copies one round's rows and returns the last key examined.
-    fn copy_round<'g>(&mut self, walk: &mut Walk<'g>) -> Option<&'g [u8]> {
+    fn skip_dead_range(&mut self, guard: &Guard) {
+        if let Bound::Included(key) | Bound::Excluded(key) = &self.from
+            && let Some(dead) = self.space.dead_ranges.containing(key, guard).filter(|dead| dead.at <= self.at)
+        {
+            self.continue_behind(if self.direction == Direction::Forward { dead.last } else { dead.first });
+        }
+    }
+
+    /// Runs a round in a space without blocks. Returns `false` if the writer has moved keys to a first block meanwhile.
+    fn fill_from_tree(&mut self, guard: &Guard) -> bool {
+        let mut walk = self.space.tree.walk(self.from.as_ref().map(Vec::as_slice), self.direction, guard);
+        let dead_max = if self.space.dead_ranges.map.is_empty(guard) { ROUND_KEYS_MAX } else { ROUND_DEAD_KEYS_MAX };
+        let last = self.copy_round(&mut walk, dead_max);
+        if !self.space.blocks.is_empty(guard) {
+            self.buffer.clear();
+            return false;
+        }
+        if let Some(key) = last {
+            self.continue_behind(key);
+        }
+        true
+    }
+
+    /// Runs a round over the tree and the blocks.
+    fn fill_merged(&mut self, guard: &Guard) {
+        let (from, to) = (self.from.as_ref().map(Vec::as_slice), self.to.as_ref().map(Vec::as_slice));
+        let range = match self.direction {
+            Direction::Forward => KeyRange { start: from, end: to },
+            Direction::Backward => KeyRange { start: to, end: from },
+        };
+        let (at, rows_max, buffer) = (self.at, self.round_rows, &mut self.buffer);
+        let (mut rows, mut keys) = (0, 0);
+        let leaves_max = GROUP_KEYS_MAX.min(rows_max);
+        let last = walk_merged(&self.space, range, self.direction, leaves_max, guard, |newest, in_block| {
+            if let Some(version) = newest.and_then(|newest| newest.visible(at)) {
+                if let Some((bytes, key_len)) = version.key_and_row() {
+                    copy_row(bytes, key_len, buffer);
+                    rows += 1;
+                }
+            } else if let Some(key) = in_block.filter(|key| key.at <= at) {
+                copy_block_key(&key, buffer);
+                rows += 1;
+            }
+            keys += 1;
+            let is_full = rows == rows_max || keys == ROUND_KEYS_MAX || buffer.len() >= ROUND_BYTES_MAX;
+            if is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        });
+        self.at_end = last.is_none();
+        if let Some(key) = last {
+            self.from = Bound::Excluded(key);
+        }
+    }
+
+    /// Copies one round's rows, or stops after about `dead_max` invisible keys. Returns the last key examined.
+    fn copy_round<'g>(&mut self, walk: &mut Walk<'g>, dead_max: usize) -> Option<&'g [u8]> {
         let mut last = None;
         let (mut rows, mut keys) = (0, 0);
-        while rows < self.round_rows && keys < ROUND_KEYS_MAX {
+        while rows < self.round_rows && keys < rows + dead_max {
             let most = GROUP_KEYS_MAX.min(self.round_rows - rows);
             let mut group = Group::new();
             walk.next_group(most, &mut group);
@@ -110,7 +178,7 @@ impl SpaceCursor {
                 }
                 last = Some(key);
                 if let Some((bytes, key_len)) = newest.visible(self.at).and_then(VersionRef::key_and_row) {
-                    self.copy(bytes, key_len);
+                    copy_row(bytes, key_len, &mut self.buffer);
                     rows += 1;
                     if self.buffer.len() >= ROUND_BYTES_MAX {
                         return last;
@@ -120,15 +188,6 @@ impl SpaceCursor {
             keys += group.len();
         }
         last
-    }
-
-    /// Appends a row's key and value to the buffer.
-    #[inline]
-    fn copy(&mut self, bytes: &[u8], key_len: usize) {
-        self.buffer.reserve(LENGTHS_BYTES + bytes.len());
-        let lengths = key_len as u64 | ((bytes.len() - key_len) as u64) << 32;
-        self.buffer.extend_from_slice(&lengths.to_le_bytes());
-        self.buffer.extend_from_slice(bytes);
     }
 
     fn continue_behind(&mut self, key: &[u8]) {
@@ -159,10 +218,26 @@ impl Cursor for SpaceCursor {
     }
 }
 
+/// Appends a row's key and value to a buffer.
+#[inline]
+fn copy_row(bytes: &[u8], key_len: usize, buffer: &mut Vec<u8>) {
+    buffer.reserve(LENGTHS_BYTES + bytes.len());
+    let lengths = key_len as u64 | ((bytes.len() - key_len) as u64) << 32;
+    buffer.extend_from_slice(&lengths.to_le_bytes());
+    buffer.extend_from_slice(bytes);
+}
+
+/// Appends a key with an empty row to a buffer.
+#[inline]
+fn copy_block_key(key: &BlockKey<'_>, buffer: &mut Vec<u8>) {
+    buffer.extend_from_slice(&(key.len() as u64).to_le_bytes());
+    key.append_from(0, buffer);
+}
+
 /// Returns the buffered row at `position` and the position of the next one.
 #[inline]
 fn row_at(buffer: &[u8], position: usize) -> (Entry<'_>, usize) {
-    let (lengths, rest) = buffer[position..].split_first_chunk::<LENGTHS_BYTES>().expect("`copy` began with lengths");
+    let (lengths, rest) = buffer[position..].split_first_chunk::<LENGTHS_BYTES>().expect("a row begins with lengths");
     let lengths = u64::from_le_bytes(*lengths);
     let (key, rest) = rest.split_at(lengths as u32 as usize);
     let (value, rest) = rest.split_at((lengths >> 32) as usize);

@@ -8,7 +8,7 @@ use cairn_engine_api::{
     Persisted, SpaceId, SpaceOptions, Stamp, Timestamp,
 };
 
-use crate::art::VersionRef;
+use crate::blocks::BLOCK_KEYS;
 use crate::checkpoint::Checkpoints;
 use crate::checkpoint_file::CheckpointStore;
 use crate::config::MemtxConfig;
@@ -53,8 +53,7 @@ impl Engine for Memtx {
     fn get(&self, space: SpaceId, key: &[u8], at: Timestamp, out: &mut Vec<u8>) -> Result<bool, EngineError> {
         let guard = pin();
         let Some(found) = self.directory.find(space, &guard) else { return Err(EngineError::NoSuchSpace(space)) };
-        let version = found.tree.find(key, &guard).and_then(|newest| newest.visible(at));
-        let Some(row) = version.and_then(VersionRef::row) else { return Ok(false) };
+        let Some(row) = found.get(key, at, &guard) else { return Ok(false) };
         out.extend_from_slice(row);
         Ok(true)
     }
@@ -100,6 +99,16 @@ impl Engine for Memtx {
         }
     }
 
+    fn memory_usage(&self) -> Vec<(&'static str, u64)> {
+        let spaces = self.directory.share_all(&pin());
+        let sum = |bytes: fn(&Space) -> u64| spaces.iter().map(|space| bytes(space)).sum::<u64>();
+        let rows = sum(|space| space.counts.version_bytes.get());
+        let nodes = sum(|space| space.counts.node_bytes.get());
+        let blocks = sum(|space| space.blocks.map.bytes());
+        let garbage = self.ledger.used().saturating_sub(rows + nodes + blocks);
+        vec![("rows", rows), ("tree nodes", nodes), ("index blocks", blocks), ("garbage", garbage)]
+    }
+
     fn spaces(&self) -> Option<Vec<(SpaceId, SpaceOptions)>> {
         let spaces = self.directory.share_all(&pin());
         Some(spaces.iter().map(|space| (space.id, space.options.clone())).collect())
@@ -141,6 +150,18 @@ impl Memtx {
         home: Option<(std::sync::Arc<dyn Disk>, PathBuf)>,
         progress: &dyn Fn(u64, u64),
     ) -> Result<Self, EngineError> {
+        Self::open_with_block_keys(config, BLOCK_KEYS, home, progress)
+    }
+
+    /// Like [`Self::open`], with smaller index blocks, so that a test with few keys splits, joins and merges them.
+    #[doc(hidden)]
+    pub fn open_with_block_keys(
+        config: MemtxConfig,
+        block_keys: usize,
+        home: Option<(std::sync::Arc<dyn Disk>, PathBuf)>,
+        progress: &dyn Fn(u64, u64),
+    ) -> Result<Self, EngineError> {
+        assert!((2..=BLOCK_KEYS).contains(&block_keys), "a block has 2 to {BLOCK_KEYS} keys");
         if let Some(limit) = config.memory_bytes_max.filter(|limit| *limit < MemtxConfig::MEMORY_BYTES_MIN) {
             let least = MemtxConfig::MEMORY_BYTES_MIN;
             return Err(EngineError::BadOption(format!(
@@ -148,7 +169,7 @@ impl Memtx {
             )));
         }
         let ledger = Arc::new(Ledger::default());
-        let writer = Writer::new(Arc::clone(&ledger));
+        let writer = Writer::new(block_keys, Arc::clone(&ledger));
         let mut engine = Self {
             retention: writer.retention.clone(),
             history_start: Timestamp::ZERO,
@@ -159,7 +180,7 @@ impl Memtx {
             checkpoints: None,
         };
         if let Some((disk, dir)) = home {
-            let (store, loaded) = CheckpointStore::open(disk, dir, &engine.ledger, progress)?;
+            let (store, loaded) = CheckpointStore::open(disk, dir, block_keys, &engine.ledger, progress)?;
             let history_start = lock(&engine.writer).start_from(loaded, &engine.directory)?;
             engine.history_start = history_start;
             engine.checkpoints = Some(Checkpoints::new(store));
@@ -177,8 +198,8 @@ impl std::fmt::Debug for Memtx {
 fn space_stats(space: &Space) -> EngineStats {
     EngineStats {
         rows: space.counts.rows.get(),
-        versions: space.counts.versions.get(),
-        memory_bytes: space.counts.bytes(),
+        versions: space.versions(),
+        memory_bytes: space.bytes(),
         disk_bytes: 0,
     }
 }

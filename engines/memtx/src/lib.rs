@@ -1,7 +1,8 @@
 //! # cairn-memtx: the in-memory engine
 //!
-//! memtx stores each space as an adaptive radix tree of MVCC version chains. A checkpoint writes all rows of one
-//! snapshot to a file. After a restart, the engine loads that file and the shared WAL supplies the later batches.
+//! memtx stores each space as an adaptive radix tree of MVCC version chains. Keys with empty rows, which are index
+//! entries, move from there into compact blocks. A checkpoint writes all rows of one snapshot to a file. After a
+//! restart, the engine loads that file and the shared WAL supplies the later batches.
 //!
 //! ```text
 //!                          writer (one at a time)                   readers (any number, any thread)
@@ -12,8 +13,8 @@
 //!                                        counters    the node kind
 //! ```
 //! **Invariants**, in addition to the engine contract:
-//! * `get` and each cursor step are *wait-free*, except that every 128th pin of a thread advances the epoch and is only
-//!   lock-free. Opening a cursor increments its space's reference count.
+//! * `get` and each cursor step are *wait-free*, except that every 128th pin of a thread and the search for an index
+//!   block are only lock-free. Opening a cursor increments its space's reference count.
 //! * `apply`, `collect` and the start of a checkpoint share a mutex, so concurrent calls by mistake are harmless. The
 //!   writer waits for it at most for one bounded step of `collect` or for the listing of spaces.
 //! * Memory is reclaimed by epochs (crossbeam-epoch; Fraser 2004), and only the writer frees it. Every pin covers a
@@ -27,22 +28,26 @@
 //! * A read above the last applied batch sees the part of it that has been applied, key by key.
 //!
 //! **Limits.** Only the tail of a version chain is trimmed, so an old snapshot retains all newer versions. There is no
-//! defragmentation and no in-memory compression.
+//! defragmentation and no compression of rows.
 //!
-//! Reading order: `art` (the tree), `space` and `directory`, `cursor`, `writer` and `sweep`, `checkpoint` and
-//! `checkpoint_file`, `engine`. `sync` and `model` support the concurrency checkers.
+//! Reading order: `art` (the tree), `blocks`, `space` and `directory`, `cursor`, `writer` with `sweep` and `merge`,
+//! `checkpoint` and `checkpoint_file`, `engine`. `sync` and `model` support the concurrency checkers.
 
 mod art;
+mod blocks;
 mod checkpoint;
 mod checkpoint_file;
 mod config;
 mod cursor;
+mod dead_ranges;
 mod directory;
 mod dropped_spaces;
 mod engine;
 mod ledger;
 #[cfg(any(test, feature = "measure"))]
 pub mod measure;
+mod merge;
+mod merged_walk;
 #[cfg(all(test, cairn_loom))]
 mod model;
 mod recent_batches;

@@ -11,6 +11,7 @@ use smallvec::SmallVec;
 
 use crate::MEMTX_CODE;
 use crate::art::{RetireList, VersionRef, WriteHandle, version_bytes};
+use crate::blocks::BLOCK_KEYS;
 use crate::cursor::GROUP_KEYS_MAX;
 use crate::ledger::Ledger;
 use crate::space::Space;
@@ -31,7 +32,7 @@ impl Default for TreeAlone {
     fn default() -> Self {
         let ledger = Arc::new(Ledger::default());
         let id = SpaceId::new(MEMTX_CODE, 1);
-        let space = Space::new(id, SpaceOptions::default(), Arc::clone(&ledger));
+        let space = Space::new(id, SpaceOptions::default(), BLOCK_KEYS, Arc::clone(&ledger));
         Self { space, retire_list: Mutex::new(RetireList::new(ledger)), at: Timestamp::ZERO }
     }
 }

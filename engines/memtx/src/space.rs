@@ -1,46 +1,188 @@
-//! A space, which consists of a tree, counters and settings.
+//! A space, which consists of a tree, index blocks, counters and settings.
 
 use std::fmt;
 
-use cairn_engine_api::{SpaceId, SpaceOptions};
+use cairn_engine_api::{SpaceId, SpaceOptions, Timestamp};
 
-use crate::art::{Tree, TreeReclaimer};
-use crate::ledger::{Ledger, SpaceCounts};
-use crate::sync::{Arc, unprotected};
+use crate::art::{Garbage, RetireList, Tree, TreeReclaimer, WriteHandle};
+use crate::blocks::Blocks;
+use crate::dead_ranges::DeadRanges;
+use crate::ledger::{Count, Ledger, SpaceCounts};
+use crate::merge::merge_block;
+use crate::sync::{Arc, Guard, unprotected};
 
-/// An ordered map from keys to rows. Dropping it frees the whole tree at once, and [`Self::into_reclaimer`] frees it
+/// The sweep rewrites a block once it has one change for this many keys. Fewer tombstones wait for a merge pass.
+const KEYS_PER_SWEPT_CHANGE: usize = 8;
+/// A batch rewrites a block directly if it has one new key for this many old ones.
+const KEYS_PER_BULK_INSERT: usize = 32;
+
+/// An ordered map from keys to rows. Dropping it frees all its memory at once, and [`Self::into_reclaimer`] frees it
 /// incrementally.
 pub(crate) struct Space {
     pub(crate) id: SpaceId,
     pub(crate) options: SpaceOptions,
     pub(crate) tree: Tree,
+    pub(crate) blocks: Blocks,
+    pub(crate) dead_ranges: DeadRanges,
+    /// The counters of the tree, except that `rows` includes the blocks.
     pub(crate) counts: SpaceCounts,
+    /// The number of index entries written since a merge pass was last queued.
+    pub(crate) unmerged: Count,
     ledger: Arc<Ledger>,
 }
 
 impl Space {
     /// Creates an empty space that reports freed memory to `ledger`.
-    pub(crate) fn new(id: SpaceId, options: SpaceOptions, ledger: Arc<Ledger>) -> Self {
-        Self { id, options, tree: Tree::new(), counts: SpaceCounts::default(), ledger }
+    pub(crate) fn new(id: SpaceId, options: SpaceOptions, block_keys: usize, ledger: Arc<Ledger>) -> Self {
+        let (tree, blocks, dead_ranges) = (Tree::new(), Blocks::new(block_keys), DeadRanges::new());
+        let (counts, unmerged) = (SpaceCounts::default(), Count::default());
+        Self { id, options, tree, blocks, dead_ranges, counts, unmerged, ledger }
     }
 
-    /// Converts the space into a value that frees its tree in bounded steps.
+    /// Returns the number of versions in the tree and keys in blocks.
+    pub(crate) fn versions(&self) -> u64 {
+        self.counts.versions.get() + self.blocks.keys.get()
+    }
+
+    /// Returns the memory that is reachable from the space, in bytes.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.counts.bytes() + self.blocks.map.bytes() + self.dead_ranges.map.bytes()
+    }
+
+    /// Returns the row of `key` that is visible at `at`.
+    #[inline]
+    pub(crate) fn get<'g>(&self, key: &[u8], at: Timestamp, guard: &'g Guard) -> Option<&'g [u8]> {
+        match self.tree.find(key, guard).and_then(|newest| newest.visible(at)) {
+            Some(version) => version.row(),
+            None => self.blocks.find(key, guard).is_some_and(|since| since <= at).then_some(&[][..]),
+        }
+    }
+
+    /// Writer only: returns a write handle without a history area.
+    pub(crate) fn handle<'g>(&'g self, retire_list: &'g mut RetireList, guard: &'g Guard) -> WriteHandle<'g> {
+        WriteHandle { guard, counts: &self.counts, retire_list, history: None }
+    }
+
+    /// Adds a version of `key` to the tree.
+    #[inline]
+    pub(crate) fn put(
+        &self,
+        key: &[u8],
+        row: &[u8],
+        at: Timestamp,
+        watermark: Timestamp,
+        handle: &mut WriteHandle<'_>,
+    ) -> Garbage {
+        self.dead_ranges.invalidate(key, handle);
+        if self.blocks.is_empty(handle.guard) {
+            return self.tree.put(key, row, at, watermark, handle);
+        }
+        let old = self.tree.find(key, handle.guard);
+        if old.is_none() && self.blocks.find(key, handle.guard).is_some() {
+            // The tree counts the key as new.
+            self.counts.rows.subtract(1);
+        }
+        // A tombstone that waits for a merge pass has left the garbage queue.
+        let may_be_swept = old.is_some_and(|old| old.is_tombstone() && old.older().is_none());
+        let garbage = self.tree.put(key, row, at, watermark, handle);
+        if may_be_swept { Garbage::New } else { garbage }
+    }
+
+    /// Adds a tombstone for `key` to the tree, if the key has a live row.
+    pub(crate) fn delete(
+        &self,
+        key: &[u8],
+        at: Timestamp,
+        watermark: Timestamp,
+        handle: &mut WriteHandle<'_>,
+    ) -> Garbage {
+        let guard = handle.guard;
+        if self.blocks.is_empty(guard) || self.tree.find(key, guard).is_some() {
+            return self.tree.delete(key, at, watermark, handle);
+        }
+        if self.blocks.find(key, guard).is_none() {
+            return Garbage::None;
+        }
+        self.tree.insert_tombstone(key, at, handle);
+        self.counts.rows.subtract(1);
+        Garbage::New
+    }
+
+    /// Puts strictly ascending keys with empty rows directly into blocks. Returns those that must go to the tree
+    /// instead, because they have older versions or are too few for their block.
+    pub(crate) fn bulk_insert<'k>(
+        &self,
+        mut keys: &[&'k [u8]],
+        at: Timestamp,
+        watermark: Timestamp,
+        handle: &mut WriteHandle<'_>,
+    ) -> Vec<&'k [u8]> {
+        let (mut left, mut changes, guard) = (Vec::new(), Vec::new(), handle.guard);
+        while let Some(first) = keys.first() {
+            let block = self.blocks.covering(first, guard);
+            let (own, rest) = keys.split_at(keys.iter().take_while(|key| block.ends_after(key)).count());
+            let is_dense = own.len() * KEYS_PER_BULK_INSERT >= block.len;
+            for &key in own {
+                if is_dense && self.tree.find(key, guard).is_none() && block.search(key).is_err() {
+                    self.dead_ranges.invalidate(key, handle);
+                    changes.push((key, Some(at)));
+                } else {
+                    left.push(key);
+                }
+            }
+            if !changes.is_empty() {
+                self.blocks.rewrite(&block, &changes, watermark, handle);
+                self.counts.rows.add(changes.len() as u64);
+                changes.clear();
+            }
+            keys = rest;
+        }
+        left
+    }
+
+    /// Removes the garbage of one key, as [`Tree::sweep`] does. Adds the work of any merging to `work`.
+    #[inline]
+    pub(crate) fn sweep(
+        &self,
+        key: &[u8],
+        watermark: Timestamp,
+        work: &mut usize,
+        handle: &mut WriteHandle<'_>,
+    ) -> Option<Timestamp> {
+        let guard = handle.guard;
+        self.dead_ranges.sweep(key, watermark, handle);
+        if !self.blocks.is_empty(guard) {
+            let newest = self.tree.find(key, guard)?;
+            let block = (newest.is_tombstone() && newest.at() <= watermark).then(|| self.blocks.covering(key, guard));
+            if let Some(block) = block.filter(|block| block.search(key).is_ok()) {
+                // The tombstone hides a key of the block, so only a merge can remove it.
+                self.tree.trim(key, watermark, handle);
+                let changes_min = block.len.div_ceil(KEYS_PER_SWEPT_CHANGE);
+                *work += merge_block(self, &block, block.lower, changes_min, watermark, handle).work;
+                return None;
+            }
+        }
+        self.tree.sweep(key, watermark, handle)
+    }
+
+    /// Converts the space into a value that frees its trees in bounded steps.
     pub(crate) fn into_reclaimer(mut self) -> TreeReclaimer {
-        self.take_tree()
+        self.take_trees()
     }
 
-    fn take_tree(&mut self) -> TreeReclaimer {
-        let tree = std::mem::replace(&mut self.tree, Tree::new());
+    fn take_trees(&mut self) -> TreeReclaimer {
+        let trees = [&mut self.tree, &mut self.blocks.map.tree, &mut self.dead_ranges.map.tree];
+        let trees = trees.map(|tree| std::mem::replace(tree, Tree::new()));
         // SAFETY: `&mut self` proves that no other thread uses the space, and a tree is reachable only through its
         // space. Readers without their own reference are pinned and rely on the directory's, which is released after
-        // they unpin. The old root is dropped with `tree`, so it cannot be taken twice.
-        unsafe { TreeReclaimer::new(tree.root(unprotected()), Arc::clone(&self.ledger)) }
+        // they unpin. The old roots are dropped with `trees`, so they cannot be taken twice.
+        unsafe { TreeReclaimer::new(&trees.map(|tree| tree.root(unprotected())), Arc::clone(&self.ledger)) }
     }
 }
 
 impl Drop for Space {
     fn drop(&mut self) {
-        drop(self.take_tree());
+        drop(self.take_trees());
     }
 }
 

@@ -1,13 +1,19 @@
 //! The writer: applies batches and collects garbage.
 
+use std::ops::Bound;
+
 use cairn_base::fault;
-use cairn_engine_api::{EngineError, Op, Persisted, SpaceId, Stamp, Timestamp};
+use cairn_engine_api::{Direction, EngineError, KeyRange, Op, Persisted, SpaceId, Stamp, Timestamp};
 
 use crate::art::{Garbage, History, LENGTH_MAX, RetireList, VersionRef, WriteHandle};
+use crate::blocks::fits_block;
 use crate::checkpoint_file::{HistoryFile, Loaded, PastRow, Versions, Windows};
+use crate::cursor::SpaceCursor;
+use crate::dead_ranges::DeadRange;
 use crate::directory::Directory;
 use crate::dropped_spaces::DroppedSpaces;
 use crate::ledger::Ledger;
+use crate::merge::{MergeQueue, WORK_PER_WRITE};
 use crate::recent_batches::RecentBatches;
 use crate::retention::Retention;
 use crate::space::Space;
@@ -28,6 +34,12 @@ const FREE_STEPS_MAX: usize = 8192;
 /// The number of retired allocations that each batch frees, plus two per operation, so that freeing keeps up without
 /// `collect`.
 const FREE_STEPS_PER_BATCH: usize = 64;
+/// The further allocations freed per index entry written, because merging retires a leaf and copies of its nodes.
+const FREE_STEPS_PER_INDEX_WRITE: usize = 6;
+/// The maximum work of merging, in keys copied, for the sweep and for the passes in one call of [`Writer::collect`].
+const MERGE_WORK_MAX: usize = 16_384;
+/// The number of cursor rounds after which the writer gives up proving that a range is dead.
+const DEAD_RANGE_ROUNDS_MAX: usize = 12;
 
 /// The state of the single writer. It is protected by a mutex that only `apply`, `collect` and checkpoints take.
 #[derive(Debug)]
@@ -37,6 +49,11 @@ pub(crate) struct Writer {
     /// The snapshot timestamp of a running checkpoint, whose versions must be retained.
     checkpoint_at: Option<Timestamp>,
     dirty: DirtyQueue,
+    merges: MergeQueue,
+    /// The number of index entries written that have not contributed to merging yet.
+    index_writes: usize,
+    /// The maximum number of keys in an index block.
+    block_keys: usize,
     dropped_spaces: DroppedSpaces,
     retire_list: RetireList,
     history: History,
@@ -58,13 +75,23 @@ pub(crate) struct Snapshot {
     pub(crate) spaces: Vec<Arc<Space>>,
 }
 
+/// An index entry that was inserted after the history horizon and has no other version.
+struct Inserted {
+    space: SpaceId,
+    key: Vec<u8>,
+    at: Timestamp,
+}
+
 impl Writer {
     /// Creates a writer with no applied batches.
-    pub(crate) fn new(ledger: Arc<Ledger>) -> Self {
+    pub(crate) fn new(block_keys: usize, ledger: Arc<Ledger>) -> Self {
         Self {
             applied: Persisted::default(),
             checkpoint_at: None,
             dirty: DirtyQueue::new(Arc::clone(&ledger)),
+            merges: MergeQueue::default(),
+            index_writes: 0,
+            block_keys,
             dropped_spaces: DroppedSpaces::default(),
             retire_list: RetireList::new(Arc::clone(&ledger)),
             history: History::new(Arc::clone(&ledger)),
@@ -93,29 +120,61 @@ impl Writer {
 
     /// Replaces the loaded row of each key that changed after `horizon` with its versions.
     fn restore_history(&mut self, file: &HistoryFile, horizon: Timestamp, directory: &Directory) -> Option<()> {
-        let restore = |id: SpaceId, key: &[u8], versions: &Versions<'_>| {
+        // Consecutive keys in the blocks of one space that lack only their timestamps.
+        let mut inserted: Vec<Inserted> = Vec::new();
+        file.read(|id: SpaceId, key: &[u8], versions: &Versions<'_>| {
             let guard = pin();
             let space = directory.find(id, &guard)?;
-            let newest = space.tree.find(key, &guard).and_then(VersionRef::row).map(<[u8]>::to_vec);
-            let mut handle =
-                WriteHandle { guard: &guard, counts: &space.counts, retire_list: &mut self.retire_list, history: None };
-            space.tree.delete(key, horizon, horizon, &mut handle);
-            space.tree.sweep(key, horizon, &mut handle);
-            for (at, row) in versions {
-                let row = match row {
-                    PastRow::Deleted => None,
-                    PastRow::Stored(row) => Some(*row),
-                    PastRow::InCheckpoint => Some(newest.as_deref()?),
-                };
-                self.count_history(space, key, &guard);
-                self.write(id, key, row, *at, horizon, directory, &guard);
+            let follows = inserted.last().is_none_or(|last| last.space == id && last.key.as_slice() < key);
+            if !follows || inserted.len() == OPS_PER_PIN {
+                self.restore_timestamps(&std::mem::take(&mut inserted), horizon, directory, &guard);
+            }
+            match versions {
+                [(at, PastRow::InCheckpoint)] if space.blocks.find(key, &guard).is_some() => {
+                    self.retention.count(key, 0);
+                    inserted.push(Inserted { space: id, key: key.to_vec(), at: *at });
+                }
+                _ => self.restore_versions(space, key, versions, horizon, &guard)?,
             }
             self.retire_list.empty_when_full(&guard);
             drop(guard);
             self.retire_list.free_some(FREE_STEPS_PER_BATCH);
             Some(())
-        };
-        file.read(restore)
+        })?;
+        self.restore_timestamps(&inserted, horizon, directory, &pin());
+        self.index_writes = 0;
+        Some(())
+    }
+
+    fn restore_timestamps(&mut self, keys: &[Inserted], horizon: Timestamp, directory: &Directory, guard: &Guard) {
+        let Some(space) = keys.first().and_then(|first| directory.find(first.space, guard)) else { return };
+        let changes: Vec<_> = keys.iter().map(|inserted| (inserted.key.as_slice(), Some(inserted.at))).collect();
+        space.blocks.apply(&changes, horizon, &mut space.handle(&mut self.retire_list, guard));
+        self.count_index_writes(space, keys.len());
+    }
+
+    fn restore_versions(
+        &mut self,
+        space: &Space,
+        key: &[u8],
+        versions: &Versions<'_>,
+        horizon: Timestamp,
+        guard: &Guard,
+    ) -> Option<()> {
+        let newest = space.get(key, Timestamp::MAX, guard);
+        let mut handle = space.handle(&mut self.retire_list, guard);
+        space.delete(key, horizon, horizon, &mut handle);
+        space.sweep(key, horizon, &mut 0, &mut handle);
+        for (at, row) in versions {
+            let row = match row {
+                PastRow::Deleted => None,
+                PastRow::Stored(row) => Some(*row),
+                PastRow::InCheckpoint => Some(newest?),
+            };
+            self.count_history(space, key, guard);
+            self.write(space, key, row, *at, horizon, guard);
+        }
+        Some(())
     }
 
     /// Counts the history that a write of `key` creates.
@@ -161,42 +220,55 @@ impl Writer {
             if self.retention.horizon().is_some() {
                 self.count_batch(ops, directory, &guard);
             }
-            for op in ops {
-                self.perform(op, stamp.at, watermark, directory, &guard);
+            if 2 * ops.len() < self.block_keys {
+                ops.iter().for_each(|op| self.perform(op, stamp.at, watermark, directory, &guard));
+            } else {
+                self.perform_many(ops, stamp.at, watermark, directory, &guard);
             }
-            self.sweep(SWEEP_KEYS_PER_OP * ops.len(), watermark, directory, &guard);
+            self.sweep(SWEEP_KEYS_PER_OP * ops.len(), usize::MAX, watermark, directory, &guard);
+            let index_writes = std::mem::take(&mut self.index_writes);
+            if index_writes > 0 {
+                let budget = index_writes * WORK_PER_WRITE;
+                self.merges.run(budget, (watermark, stamp.at), directory, &mut self.retire_list, &guard);
+            }
             self.retire_list.empty_when_full(&guard);
             guard.repin();
+            self.retire_list
+                .free_some(FREE_STEPS_PER_BATCH + 2 * ops.len() + FREE_STEPS_PER_INDEX_WRITE * index_writes);
         }
-        self.retire_list.free_some(FREE_STEPS_PER_BATCH + 2 * ops.len());
+        drop(guard);
+        if ops.len() > self.block_keys {
+            self.record_dead_ranges(ops, stamp.at, directory);
+        }
         self.applied = Persisted { index: stamp.index, at: stamp.at };
         self.recent_batches.applied(stamp.at);
         Ok(())
     }
 
-    /// Runs one bounded step of garbage collection: sweeps keys, and frees retired memory and dropped spaces. Returns
-    /// whether more work remains at this watermark.
+    /// Runs one bounded step of garbage collection: sweeps keys, merges index entries, and frees retired memory and
+    /// dropped spaces. Returns whether more work remains at this watermark.
     pub(crate) fn collect(&mut self, watermark: Timestamp, directory: &Directory) -> bool {
         let watermark = self.watermark(watermark);
         let guard = pin();
-        self.sweep(SWEEP_KEYS_MAX, watermark, directory, &guard);
+        self.sweep(SWEEP_KEYS_MAX, MERGE_WORK_MAX, watermark, directory, &guard);
+        self.merges.run(MERGE_WORK_MAX, (watermark, self.applied.at), directory, &mut self.retire_list, &guard);
         let evacuated = self.evacuate(directory, &guard);
         self.retire_list.empty(&guard);
         drop(guard);
         let_epoch_pass();
         let freed = self.retire_list.free_some(FREE_STEPS_MAX);
         let freed_spaces = self.dropped_spaces.free_some(DROP_STEPS_MAX);
-        freed || freed_spaces || evacuated || self.dirty.first_ready(watermark).is_some()
+        let is_queued = self.dirty.first_ready(watermark).is_some() || self.merges.has_work(watermark);
+        freed || freed_spaces || evacuated || is_queued
     }
 
-    /// Cleans up to `keys_max` keys that are collectible at `watermark`.
-    fn sweep(&mut self, keys_max: usize, watermark: Timestamp, directory: &Directory, guard: &Guard) {
+    /// Cleans up to `keys_max` keys that are collectible at `watermark`, with about `work_max` work of merging.
+    fn sweep(&mut self, keys_max: usize, work_max: usize, watermark: Timestamp, directory: &Directory, guard: &Guard) {
+        let mut work = 0;
         for _ in 0..keys_max {
-            let Some(dirty) = self.dirty.first_ready(watermark) else { break };
+            let Some(dirty) = self.dirty.first_ready(watermark).filter(|_| work < work_max) else { break };
             let left = directory.find(dirty.space, guard).and_then(|space| {
-                let mut handle =
-                    WriteHandle { guard, counts: &space.counts, retire_list: &mut self.retire_list, history: None };
-                space.tree.sweep(dirty.key, watermark, &mut handle)
+                space.sweep(dirty.key, watermark, &mut work, &mut space.handle(&mut self.retire_list, guard))
             });
             match left {
                 Some(ready_at) => self.dirty.put_off(ready_at),
@@ -209,8 +281,7 @@ impl Writer {
     fn evacuate(&mut self, directory: &Directory, guard: &Guard) -> bool {
         let Some(sparse) = self.windows.as_mut().and_then(Windows::next_sparse) else { return false };
         if let Some(space) = directory.find(sparse.space, guard) {
-            let mut handle =
-                WriteHandle { guard, counts: &space.counts, retire_list: &mut self.retire_list, history: None };
+            let mut handle = space.handle(&mut self.retire_list, guard);
             sparse.keys().for_each(|(key, place)| space.tree.relocate(key, place, &mut handle));
         }
         true
@@ -224,12 +295,51 @@ impl Writer {
         self.checkpoint_at.map_or(callers, |checkpoint| checkpoint.min(callers))
     }
 
+    /// Applies validated operations. Long runs of ascending index entries go directly into blocks.
+    fn perform_many(
+        &mut self,
+        ops: &[Op<'_>],
+        at: Timestamp,
+        watermark: Timestamp,
+        directory: &Directory,
+        guard: &Guard,
+    ) {
+        for run in ops.chunk_by(|a, b| ascend(a, b, index_entry)) {
+            if 2 * run.len() < self.block_keys || index_entry(&run[0]).is_none() {
+                run.iter().for_each(|op| self.perform(op, at, watermark, directory, guard));
+                continue;
+            }
+            let space = checked_space(run[0].space(), directory, guard);
+            let keys: Vec<_> = run.iter().filter_map(index_entry).collect();
+            let left = space.bulk_insert(&keys, at, watermark, &mut space.handle(&mut self.retire_list, guard));
+            self.count_index_writes(space, keys.len() - left.len());
+            left.into_iter().for_each(|key| self.write(space, key, Some(&[]), at, watermark, guard));
+        }
+    }
+
+    /// Records the ranges that long runs of ascending deletes in an applied batch have emptied.
+    fn record_dead_ranges(&mut self, ops: &[Op<'_>], at: Timestamp, directory: &Directory) {
+        let stride = self.block_keys;
+        for run in ops.chunk_by(|a, b| ascend(a, b, deleted_key)).filter(|run| run.len() > stride) {
+            let Some(space) = directory.share(run[0].space(), &pin()) else { continue };
+            let keys: Vec<_> = run.iter().step_by(stride).chain(run.last()).filter_map(deleted_key).collect();
+            for (&first, &last) in keys.iter().zip(&keys[1..]).filter(|(first, last)| first < last) {
+                let (guard, range) = (pin(), KeyRange { start: Bound::Included(first), end: Bound::Included(last) });
+                let cursor = SpaceCursor::new(Arc::clone(&space), range, at, Direction::Forward);
+                if cursor.proves_empty(DEAD_RANGE_ROUNDS_MAX, &guard) {
+                    let mut handle = space.handle(&mut self.retire_list, &guard);
+                    self.dirty.push(at, space.id, space.dead_ranges.add(DeadRange { first, last, at }, &mut handle));
+                }
+            }
+        }
+    }
+
     /// Applies one operation that [`check`] has validated.
     fn perform(&mut self, op: &Op<'_>, at: Timestamp, watermark: Timestamp, directory: &Directory, guard: &Guard) {
         match *op {
             Op::CreateSpace { space, ref options } => {
                 if directory.find(space, guard).is_none() {
-                    let fresh = Space::new(space, options.clone(), Arc::clone(&self.ledger));
+                    let fresh = Space::new(space, options.clone(), self.block_keys, Arc::clone(&self.ledger));
                     self.publish(Arc::new(fresh), directory);
                 }
             }
@@ -239,8 +349,12 @@ impl Writer {
                     self.dropped_spaces.push(shared);
                 }
             }
-            Op::Put { space, key, value } => self.write(space, key, Some(value), at, watermark, directory, guard),
-            Op::Delete { space, key } => self.write(space, key, None, at, watermark, directory, guard),
+            Op::Put { space, key, value } => {
+                self.write(checked_space(space, directory, guard), key, Some(value), at, watermark, guard);
+            }
+            Op::Delete { space, key } => {
+                self.write(checked_space(space, directory, guard), key, None, at, watermark, guard);
+            }
         }
     }
 
@@ -250,28 +364,55 @@ impl Writer {
         }
     }
 
-    #[expect(clippy::too_many_arguments, reason = "one operation spread out; a struct for one call site hides nothing")]
     fn write(
         &mut self,
-        id: SpaceId,
+        space: &Space,
         key: &[u8],
         row: Option<&[u8]>,
         at: Timestamp,
         watermark: Timestamp,
-        directory: &Directory,
         guard: &Guard,
     ) {
-        let space = directory.find(id, guard).expect("the batch was checked before its first operation");
         let history = self.recent_batches.has_old_snapshot(watermark).then_some(&mut self.history);
         let mut handle = WriteHandle { guard, counts: &space.counts, retire_list: &mut self.retire_list, history };
         let garbage = match row {
-            Some(row) => space.tree.put(key, row, at, watermark, &mut handle),
-            None => space.tree.delete(key, at, watermark, &mut handle),
+            Some(row) => space.put(key, row, at, watermark, &mut handle),
+            None => space.delete(key, at, watermark, &mut handle),
         };
         if garbage == Garbage::New {
-            self.dirty.push(at, id, key);
+            self.dirty.push(at, space.id, key);
+        }
+        if row.map_or_else(|| !space.blocks.is_empty(guard), |row| fits_block(key, row)) {
+            self.count_index_writes(space, 1);
         }
     }
+
+    fn count_index_writes(&mut self, space: &Space, writes: usize) {
+        self.index_writes += writes;
+        self.merges.count_writes(space, writes);
+    }
+}
+
+fn checked_space<'g>(id: SpaceId, directory: &Directory, guard: &'g Guard) -> &'g Space {
+    directory.find(id, guard).expect("the batch was checked before its first operation")
+}
+
+/// Returns the key of a put that a block can store.
+fn index_entry<'a>(op: &Op<'a>) -> Option<&'a [u8]> {
+    match *op {
+        Op::Put { key, value, .. } if fits_block(key, value) => Some(key),
+        _ => None,
+    }
+}
+
+/// Returns the key of a delete.
+fn deleted_key<'a>(op: &Op<'a>) -> Option<&'a [u8]> {
+    if let Op::Delete { key, .. } = *op { Some(key) } else { None }
+}
+
+/// Returns whether `key` accepts both operations, and they write ascending keys of one space.
+fn ascend<'a>(a: &Op<'a>, b: &Op<'a>, key: impl Fn(&Op<'a>) -> Option<&'a [u8]>) -> bool {
+    key(a).zip(key(b)).is_some_and(|(low, high)| a.space() == b.space() && low < high)
 }
 
 /// Checks that every operation of the batch can be applied.

@@ -1,4 +1,4 @@
-//! Runs the conformance suite on memtx, in a real directory.
+//! Runs the conformance suite on memtx, in a real directory, with the default index blocks and with tiny ones.
 
 use std::sync::Arc;
 
@@ -10,18 +10,19 @@ use tempfile::TempDir;
 
 struct MemtxFactory {
     directory: TempDir,
+    block_keys: usize,
 }
 
 impl MemtxFactory {
-    fn new() -> Self {
-        Self { directory: TempDir::new().expect("the system has a temporary directory") }
+    fn new(block_keys: usize) -> Self {
+        Self { directory: TempDir::new().expect("the system has a temporary directory"), block_keys }
     }
 }
 
 impl EngineFactory for MemtxFactory {
     fn open(&self) -> Result<Arc<dyn Engine>, EngineError> {
         let home = (Arc::new(RealDisk) as _, self.directory.path().join("memtx"));
-        Ok(Arc::new(Memtx::open(MemtxConfig::default(), Some(home), &|_, _| {})?))
+        Ok(Arc::new(Memtx::open_with_block_keys(MemtxConfig::default(), self.block_keys, Some(home), &|_, _| {})?))
     }
 
     fn crash(&self, engine: Arc<dyn Engine>) -> Result<(), EngineError> {
@@ -31,4 +32,10 @@ impl EngineFactory for MemtxFactory {
     }
 }
 
-cairn_engine_testkit::conformance_tests!(MemtxFactory::new());
+cairn_engine_testkit::conformance_tests!(MemtxFactory::new(128));
+
+mod tiny_blocks {
+    use super::MemtxFactory;
+
+    cairn_engine_testkit::conformance_tests!(MemtxFactory::new(2));
+}

@@ -61,6 +61,13 @@ impl Tree {
         after_update(fresh, old, watermark, handle)
     }
 
+    /// Adds a tombstone for a key that is not in the tree.
+    pub(crate) fn insert_tombstone(&self, key: &[u8], at: Timestamp, handle: &mut WriteHandle<'_>) {
+        let fresh = handle.tombstone(key, at);
+        let old = self.insert(fresh, handle);
+        debug_assert!(old.is_none(), "the caller looked before");
+    }
+
     /// Replaces the newest version of `key` with a copy, if it is the one at `place`, which has no older versions.
     pub(crate) fn relocate(&self, key: &[u8], place: *const u8, handle: &mut WriteHandle<'_>) {
         match self.locate(key, handle) {

@@ -94,6 +94,21 @@ impl Leaves {
         self.leaves.first().map(|(leaf, _)| leaf.key())
     }
 
+    /// Returns the key of the last version.
+    pub(crate) fn last_key(&self) -> Option<&[u8]> {
+        self.leaves.last().map(|(leaf, _)| leaf.key())
+    }
+
+    /// Returns whether the keys ascend strictly and are above `previous`.
+    pub(crate) fn ascend_from(&self, previous: Option<&[u8]>) -> bool {
+        !self.out_of_order && previous < self.first_key()
+    }
+
+    /// Iterates over the keys and rows.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        self.leaves.iter().map(|(leaf, _)| (leaf.key(), leaf.row().unwrap_or_default()))
+    }
+
     /// Returns the versions, or frees them and returns `Err` if their keys are out of order.
     pub(super) fn in_order(mut self) -> Result<Vec<Leaf>, ()> {
         if self.out_of_order { Err(()) } else { Ok(std::mem::take(&mut self.leaves)) }

@@ -16,7 +16,8 @@
 //! pin lasts across calls.
 //!
 //! **Stale nodes are harmless.** A reader may be in a node that the writer has just replaced. It then misses only keys
-//! and versions that are newer than its snapshot. A key is removed from the tree only when no snapshot can see it.
+//! and versions that are newer than its snapshot. A key is removed from the tree only when no snapshot can see it,
+//! or after an index block has received it.
 
 mod build;
 mod bytes;
@@ -25,6 +26,7 @@ mod history;
 mod insert;
 mod laid_out;
 mod leaves;
+mod map;
 mod node;
 mod remove;
 mod slab;
@@ -39,6 +41,7 @@ pub(crate) use history::History;
 pub(crate) use insert::Garbage;
 pub(crate) use laid_out::{LaidOut, Versions, laid_out_bytes, lay_out};
 pub(crate) use leaves::Leaves;
+pub(crate) use map::Map;
 pub(crate) use slab::{Slabs, WINDOW_BYTES, Window};
 #[cfg(any(test, feature = "measure"))]
 pub(crate) use version::version_bytes;
@@ -93,7 +96,7 @@ impl Tree {
 
 /// Returns the length of the common prefix of `a` and `b`.
 #[inline]
-fn common_prefix_len(a: &[u8], b: &[u8]) -> usize {
+pub(crate) fn common_prefix_len(a: &[u8], b: &[u8]) -> usize {
     let mut common = 0;
     while let (Some(a), Some(b)) = (a[common..].first_chunk(), b[common..].first_chunk()) {
         match u64::from_le_bytes(*a) ^ u64::from_le_bytes(*b) {

@@ -27,8 +27,15 @@ impl Tree {
         is_dirty(newest).then_some(newest.at())
     }
 
-    /// Removes a key and all its versions from the tree.
-    fn remove(&self, key: &[u8], handle: &mut WriteHandle<'_>) {
+    /// Trims one key's versions up to `watermark`, but retains a tombstone.
+    pub(crate) fn trim(&self, key: &[u8], watermark: Timestamp, handle: &mut WriteHandle<'_>) {
+        if let Some((_, newest)) = self.locate(key, handle) {
+            trim(newest, watermark, usize::MAX, handle);
+        }
+    }
+
+    /// Removes a key, which must be in the tree, and all its versions.
+    pub(crate) fn remove(&self, key: &[u8], handle: &mut WriteHandle<'_>) {
         let mut slot = &self.root;
         let mut depth = 0;
         let leaf = loop {

@@ -93,7 +93,7 @@ impl Drop for Bed {
     fn drop(&mut self) {
         let guard = pin();
         // SAFETY: the test has ended, so the tree is no longer used.
-        drop(unsafe { TreeReclaimer::new(self.tree.root(&guard), Arc::clone(&self.ledger)) });
+        drop(unsafe { TreeReclaimer::new(&[self.tree.root(&guard)], Arc::clone(&self.ledger)) });
     }
 }
 

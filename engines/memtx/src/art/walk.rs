@@ -150,7 +150,6 @@ impl<'g> Walk<'g> {
     }
 
     /// Returns the next key's newest version.
-    #[cfg(all(test, not(cairn_loom)))]
     pub(crate) fn next(&mut self) -> Option<VersionRef<'g>> {
         let mut one = SmallVec::<[_; 1]>::new();
         self.next_group(1, &mut one);

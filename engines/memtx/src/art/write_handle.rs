@@ -234,12 +234,12 @@ pub(crate) struct TreeReclaimer {
 }
 
 impl TreeReclaimer {
-    /// Prepares to free everything that is reachable from `root`.
+    /// Prepares to free everything that is reachable from `roots`.
     ///
     /// # Safety
-    /// The tree is never read or written again.
-    pub(crate) unsafe fn new(root: Edge<'_>, ledger: Arc<Ledger>) -> Self {
-        Self { stack: vec![Retired(root.into_raw())], ledger }
+    /// The trees are distinct, and never read or written again.
+    pub(crate) unsafe fn new(roots: &[Edge<'_>], ledger: Arc<Ledger>) -> Self {
+        Self { stack: roots.iter().map(|root| Retired(root.into_raw())).collect(), ledger }
     }
 
     /// Frees up to about `steps` allocations. Returns whether any remain.

@@ -3,17 +3,18 @@
 //! A checkpoint file has only the newest version of each row, stamped with the history horizon. Its history file lists
 //! the keys that changed after the horizon, with their versions. The checkpoint is complete without it.
 
-use std::ops::Bound;
+use std::ops::{Bound, ControlFlow};
 use std::path::Path;
 
 use cairn_base::seam::DiskFile;
-use cairn_engine_api::{Direction, EngineError, SpaceId, Timestamp};
-use smallvec::SmallVec;
+use cairn_engine_api::{Direction, EngineError, KeyRange, SpaceId, Timestamp};
 
 use super::preamble::Preamble;
 use super::{Input, put_bytes};
 use crate::art::VersionRef;
+use crate::blocks::BlockKey;
 use crate::cursor::GROUP_KEYS_MAX;
+use crate::merged_walk::walk_merged;
 use crate::space::Space;
 use crate::sync::{Arc, pin};
 
@@ -23,8 +24,11 @@ const FORMAT_VERSION: u32 = 1;
 const WRITE_BYTES_MIN: usize = 1 << 20;
 /// Bytes written between two syncs, so that the WAL's syncs do not queue behind a large file.
 const SYNC_BYTES: u64 = 8 << 20;
-/// The number of key groups examined per epoch pin.
-const GROUPS_PER_PIN: usize = 64;
+/// The maximum number of keys examined per epoch pin.
+const KEYS_PER_PIN: usize = 4096;
+
+/// The row of a key in an index block.
+const EMPTY_ROW: &[u8] = &[];
 
 const DELETED: u8 = 0;
 const STORED: u8 = 1;
@@ -142,39 +146,52 @@ fn encode_some(
     out: &mut Vec<u8>,
 ) -> Option<Vec<u8>> {
     let guard = pin();
-    let mut walk = space.tree.walk(from.as_ref().map(Vec::as_slice), Direction::Forward, &guard);
-    let mut group: SmallVec<[VersionRef<'_>; GROUP_KEYS_MAX]> = SmallVec::new();
-    for _ in 0..GROUPS_PER_PIN {
-        group.clear();
-        walk.next_group(GROUP_KEYS_MAX, &mut group);
-        for version in group.iter().filter_map(|head| head.visible(newest)).filter(|version| version.at() > horizon) {
-            encode_key(space.id, version, horizon, out);
+    let range = KeyRange { start: from.as_ref().map(Vec::as_slice), end: Bound::Unbounded };
+    let mut keys = 0;
+    walk_merged(space, range, Direction::Forward, GROUP_KEYS_MAX, &guard, |head, in_block| {
+        match (head.and_then(|head| head.visible(newest)), in_block) {
+            (Some(version), _) if version.at() > horizon => {
+                encode_key(space.id, version.key(), &versions(version, in_block, horizon), horizon, out);
+            }
+            (None, Some(key)) if horizon < key.at && key.at <= newest => {
+                encode_key(space.id, &key.joined(), &[(key.at, Some(EMPTY_ROW))], horizon, out);
+            }
+            _ => {}
         }
-        if group.is_empty() || out.len() >= WRITE_BYTES_MIN {
-            break;
-        }
-    }
-    group.last().map(|last| last.key().to_vec())
+        keys += 1;
+        let is_full = keys == KEYS_PER_PIN || out.len() >= WRITE_BYTES_MIN;
+        if is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    })
 }
 
-/// Encodes a key's versions from `newest` back to the one that is visible at `horizon`.
-fn encode_key(space: SpaceId, newest: VersionRef<'_>, horizon: Timestamp, out: &mut Vec<u8>) {
+/// A commit timestamp and a row, or `None` for a tombstone.
+type Version<'g> = (Timestamp, Option<&'g [u8]>);
+
+/// Returns a key's versions from `newest` back to the one that is visible at `horizon`.
+fn versions<'g>(newest: VersionRef<'g>, in_block: Option<BlockKey<'_>>, horizon: Timestamp) -> Vec<Version<'g>> {
+    let chain = std::iter::successors(Some(newest), |version| version.older().filter(|_| version.at() > horizon));
+    let mut versions: Vec<_> = chain.map(|version| (version.at(), version.row())).collect();
+    // During a merge, the block and the tree have the same version.
+    if let Some(key) = in_block.filter(|key| versions.last().is_some_and(|(oldest, _)| *oldest > key.at.max(horizon))) {
+        versions.push((key.at, Some(EMPTY_ROW)));
+    }
+    versions
+}
+
+/// Encodes a key with its versions, newest first.
+fn encode_key(space: SpaceId, key: &[u8], versions: &[Version<'_>], horizon: Timestamp, out: &mut Vec<u8>) {
     out.extend_from_slice(&space.0.to_le_bytes());
-    put_bytes(newest.key(), out);
-    let (count_at, mut count) = (out.len(), 0_u64);
-    out.extend_from_slice(&count.to_le_bytes());
-    let older = |version: &VersionRef<'_>| version.at() > horizon;
-    for version in std::iter::successors(Some(newest), |version| version.older().filter(|_| older(version))) {
-        out.extend_from_slice(&version.at().max(horizon).0.to_le_bytes());
-        match version.row() {
+    put_bytes(key, out);
+    out.extend_from_slice(&(versions.len() as u64).to_le_bytes());
+    for (age, &(at, row)) in versions.iter().enumerate() {
+        out.extend_from_slice(&at.max(horizon).0.to_le_bytes());
+        match row {
             None => out.push(DELETED),
-            Some(_) if count == 0 => out.push(IN_CHECKPOINT),
+            Some(_) if age == 0 => out.push(IN_CHECKPOINT),
             Some(row) => {
                 out.push(STORED);
                 put_bytes(row, out);
             }
         }
-        count += 1;
     }
-    out[count_at..count_at + size_of::<u64>()].copy_from_slice(&count.to_le_bytes());
 }

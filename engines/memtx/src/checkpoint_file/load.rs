@@ -1,19 +1,21 @@
 //! Loading a checkpoint: worker threads map or decode blocks, and the calling thread links them into trees in order.
+//! It copies index entries into index blocks instead, which releases their windows.
 
 use std::collections::BTreeMap;
 use std::sync::mpsc;
 
-use cairn_engine_api::EngineError;
+use cairn_engine_api::{EngineError, Timestamp};
 
 use super::block::BlockReader;
 use super::evacuation::{Filled, Windows};
 use super::footer::BlockEntry;
 use super::kind;
 use super::read::{CheckpointReader, Job};
-use crate::art::{Builder, Leaves, Slabs};
+use crate::art::{Builder, Leaves, RetireList, Slabs};
+use crate::blocks::fits_block;
 use crate::ledger::Ledger;
 use crate::space::Space;
-use crate::sync::{Arc, AtomicU64, Ordering};
+use crate::sync::{Arc, AtomicU64, Ordering, pin};
 
 /// The number of threads that read and decode blocks.
 const THREADS: usize = 2;
@@ -22,12 +24,15 @@ const RUN_MAX: usize = 16;
 /// The maximum number of decoded blocks queued for the calling thread.
 const WAITING_MAX: usize = 16;
 
+const OUT_OF_ORDER: &str = "keys are out of order";
+
 /// A block's index in the file and the result of decoding it.
 type Decoded = (usize, Result<Leaves, EngineError>);
 
 /// Loads all spaces and returns them with their mapped windows. `progress` receives the loaded and total row counts.
 pub(super) fn load_spaces(
     image: &CheckpointReader,
+    block_keys: usize,
     ledger: &Arc<Ledger>,
     progress: &dyn Fn(u64, u64),
 ) -> Result<(Vec<Arc<Space>>, Windows), EngineError> {
@@ -53,7 +58,7 @@ pub(super) fn load_spaces(
         let threads: Vec<_> = (0..THREADS.min(runs.len())).map(start).collect();
         drop(results);
         // If linking stops early, the receiver is dropped, the next send fails, and the workers exit.
-        let spaces = link_spaces(image, ledger, InOrder::new(decoded), progress);
+        let spaces = link_spaces(image, block_keys, ledger, InOrder::new(decoded), progress);
         crate::sync::join(threads);
         spaces
     })?;
@@ -85,6 +90,7 @@ fn decode_blocks(
 
 fn link_spaces(
     image: &CheckpointReader,
+    block_keys: usize,
     ledger: &Arc<Ledger>,
     mut blocks: InOrder,
     progress: &dyn Fn(u64, u64),
@@ -92,13 +98,20 @@ fn link_spaces(
     let rows_in_all = image.footer.rows();
     let mut rows = 0;
     let mut spaces = Vec::with_capacity(image.footer.spaces.len());
+    let mut retire_list = RetireList::new(Arc::clone(ledger));
     progress(0, rows_in_all);
     for entry in &image.footer.spaces {
-        let space = Space::new(entry.id, entry.options.clone(), Arc::clone(ledger));
+        let space = Space::new(entry.id, entry.options.clone(), block_keys, Arc::clone(ledger));
         let mut builder = Builder::new();
-        let mut linked = Ok(());
+        let (mut linked, mut last_key) = (Ok(()), None);
         for block in &entry.blocks {
-            linked = link_block(image, block, &mut builder, &mut blocks);
+            linked = next_leaves(image, block, &mut last_key, &mut blocks).and_then(|leaves| {
+                if entry.rows >= block_keys as u64 && leaves.entries().all(|(key, row)| fits_block(key, row)) {
+                    append_to_blocks(&space, &leaves, image.preamble.snapshot, &mut retire_list);
+                    return Ok(());
+                }
+                builder.append(leaves).map_err(|()| image.corrupt(block.offset, OUT_OF_ORDER))
+            });
             if linked.is_err() {
                 break;
             }
@@ -118,15 +131,30 @@ fn link_spaces(
     Ok(spaces)
 }
 
-fn link_block(
+/// Returns the rows of the next block, whose keys must ascend from `last_key`, and advances that key.
+fn next_leaves(
     image: &CheckpointReader,
     block: &BlockEntry,
-    builder: &mut Builder,
+    last_key: &mut Option<Vec<u8>>,
     blocks: &mut InOrder,
-) -> Result<(), EngineError> {
+) -> Result<Leaves, EngineError> {
     let leaves =
         blocks.next().unwrap_or_else(|| Err(image.corrupt(block.offset, "a reader thread terminated unexpectedly")))?;
-    builder.append(leaves).map_err(|()| image.corrupt(block.offset, "keys are out of order"))
+    if !leaves.ascend_from(last_key.as_deref()) {
+        return Err(image.corrupt(block.offset, OUT_OF_ORDER));
+    }
+    *last_key = leaves.last_key().map(<[u8]>::to_vec);
+    Ok(leaves)
+}
+
+/// Copies index entries that were committed at `at` into the space's index blocks.
+fn append_to_blocks(space: &Space, leaves: &Leaves, at: Timestamp, retire_list: &mut RetireList) {
+    let changes: Vec<_> = leaves.entries().map(|(key, _)| (key, Some(at))).collect();
+    let guard = pin();
+    space.blocks.apply(&changes, Timestamp::ZERO, &mut space.handle(retire_list, &guard));
+    space.counts.rows.add(changes.len() as u64);
+    retire_list.empty(&guard);
+    retire_list.free_some(usize::MAX);
 }
 
 /// Reorders the workers' results into file order.

@@ -53,6 +53,7 @@ impl CheckpointStore {
     pub(crate) fn open(
         disk: std::sync::Arc<dyn Disk>,
         dir: PathBuf,
+        block_keys: usize,
         ledger: &Arc<Ledger>,
         progress: &dyn Fn(u64, u64),
     ) -> Result<(Self, Loaded), EngineError> {
@@ -76,6 +77,7 @@ impl CheckpointStore {
             loaded = store.load(
                 index,
                 names.iter().any(|name| index_of(name, HISTORY_SUFFIX) == Some(index)),
+                block_keys,
                 ledger,
                 progress,
             )?;
@@ -100,6 +102,7 @@ impl CheckpointStore {
         &mut self,
         index: LogIndex,
         has_history_file: bool,
+        block_keys: usize,
         ledger: &Arc<Ledger>,
         progress: &dyn Fn(u64, u64),
     ) -> Result<Loaded, EngineError> {
@@ -108,7 +111,7 @@ impl CheckpointStore {
         if image.preamble.covered.index != index {
             return Err(corrupt(&path, 16, "the log index in the checkpoint does not match the file name"));
         }
-        let (spaces, windows) = load_spaces(&image, ledger, progress)?;
+        let (spaces, windows) = load_spaces(&image, block_keys, ledger, progress)?;
         self.image = index;
         self.newest = image.preamble.covered;
         self.bytes = image.bytes;

@@ -7,6 +7,7 @@
 //!
 //! `make model` runs the scenarios, and then runs them with deliberate bugs (`planted.rs`), which must all be detected.
 
+mod blocks;
 mod chains;
 mod cursors;
 mod explore;

@@ -4,14 +4,17 @@
 use cairn_engine_api::{Cursor, Direction, KeyRange, SpaceId, SpaceOptions, Timestamp};
 
 use crate::MEMTX_CODE;
-use crate::art::{History, RetireList, VersionRef, WriteHandle};
+use crate::art::{History, RetireList, WriteHandle};
 use crate::cursor::SpaceCursor;
 use crate::ledger::Ledger;
+use crate::merge::merge_block;
 use crate::space::Space;
 use crate::sync::{Arc, Guard, pin};
 
 /// The number of collections after which all unreachable memory is free.
 const RECLAIMS: usize = 4;
+/// The size of index blocks, which three keys split.
+const BLOCK_KEYS: usize = 2;
 
 /// A space and its writer's state.
 pub(super) struct Stage {
@@ -28,7 +31,7 @@ impl Stage {
     pub(super) fn with(keys: &[&[u8]]) -> Self {
         let ledger = Arc::new(Ledger::default());
         let id = SpaceId::new(MEMTX_CODE, 1);
-        let space = Arc::new(Space::new(id, SpaceOptions::default(), Arc::clone(&ledger)));
+        let space = Arc::new(Space::new(id, SpaceOptions::default(), BLOCK_KEYS, Arc::clone(&ledger)));
         let mut stage = Self {
             space,
             retire_list: RetireList::new(Arc::clone(&ledger)),
@@ -52,6 +55,24 @@ impl Stage {
         self.with_handle(|space, handle| {
             space.tree.delete(key, Timestamp(at), Timestamp(at), handle);
             space.tree.sweep(key, Timestamp(at), handle);
+        });
+    }
+
+    /// Puts and deletes index entries with one-byte keys at timestamp 1.
+    pub(super) fn write_entries(&mut self, put: &[u8], deleted: &[u8]) {
+        for key in put.chunks(1) {
+            self.with_handle(|space, handle| space.put(key, &[], Timestamp(1), Timestamp(1), handle));
+        }
+        for key in deleted.chunks(1) {
+            self.with_handle(|space, handle| space.delete(key, Timestamp(1), Timestamp(1), handle));
+        }
+    }
+
+    /// Merges the tree's keys into the first block.
+    pub(super) fn merge(&mut self) {
+        self.with_handle(|space, handle| {
+            let block = space.blocks.covering(&[], handle.guard);
+            merge_block(space, &block, &[], 1, Timestamp(1), handle);
         });
     }
 
@@ -85,7 +106,7 @@ impl Stage {
         }
         // Frees the last chunk of the history area.
         self.history = History::new(Arc::clone(&self.ledger));
-        assert_eq!(self.ledger.used(), self.space.counts.bytes(), "memory is lost, or counted wrong");
+        assert_eq!(self.ledger.used(), self.space.bytes(), "memory is lost, or counted wrong");
     }
 
     fn with_handle<T>(&mut self, change: impl FnOnce(&Space, &mut WriteHandle<'_>) -> T) {
@@ -104,8 +125,7 @@ pub(super) fn row(key: &[u8], at: u64) -> Vec<u8> {
 
 /// Performs a point read under a guard, as the engine does.
 pub(super) fn get(space: &Space, key: &[u8], at: u64, guard: &Guard) -> Option<Vec<u8>> {
-    let newest = space.tree.find(key, guard)?;
-    newest.visible(Timestamp(at)).and_then(VersionRef::row).map(<[u8]>::to_vec)
+    space.get(key, Timestamp(at), guard).map(<[u8]>::to_vec)
 }
 
 /// Scans the whole space and returns the keys. Asserts that each row is the one written at `at`.

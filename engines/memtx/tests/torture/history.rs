@@ -9,6 +9,9 @@ use cairn_engine_api::{Direction, KeyRange};
 /// A row, or its absence.
 pub(crate) type Row = Option<Vec<u8>>;
 
+/// Generates batch `n`.
+pub(crate) type DrawBatch = fn(&mut SimRng, u64) -> BTreeMap<Vec<u8>, Row>;
+
 /// The number of batches per phase. Phases that grow the tree alternate with phases that shrink it.
 const PHASE: u64 = 500;
 
@@ -21,7 +24,7 @@ pub(crate) struct History {
 
 impl History {
     /// Generates a history with alternating phases of growth and decay.
-    pub(crate) fn draw(seed: u64, length: u64) -> Self {
+    pub(crate) fn draw(seed: u64, length: u64, batch: DrawBatch) -> Self {
         let mut rng = SimRng::new(seed);
         let batches: Vec<_> = (1..=length).map(|n| batch(&mut rng, n)).collect();
         let mut keys: BTreeMap<Vec<u8>, Vec<(u64, Row)>> = BTreeMap::new();
@@ -59,7 +62,19 @@ fn row_at(rows: &[(u64, Row)], at: u64) -> Option<&[u8]> {
     rows[..newer].last()?.1.as_deref()
 }
 
-fn batch(rng: &mut SimRng, n: u64) -> BTreeMap<Vec<u8>, Row> {
+/// Generates index entries, with a few rows among them. Some batches insert or delete a run of adjacent keys.
+pub(crate) fn index_batch(rng: &mut SimRng, n: u64) -> BTreeMap<Vec<u8>, Row> {
+    if rng.below(10) == 0 {
+        let (first, row) = (rng.below(360), (rng.below(2) == 0).then(Vec::new));
+        return (first..first + 40).map(|key| (key.to_be_bytes().to_vec(), row.clone())).collect();
+    }
+    let mut batch = row_batch(rng, n);
+    batch.values_mut().flatten().filter(|_| rng.below(20) > 0).for_each(Vec::clear);
+    batch
+}
+
+/// Generates a few puts and deletes of rows.
+pub(crate) fn row_batch(rng: &mut SimRng, n: u64) -> BTreeMap<Vec<u8>, Row> {
     let grows = (n / PHASE).is_multiple_of(2);
     let changes = 1 + rng.below(12);
     let change = |_| (key(rng), (rng.below(10) < if grows { 8 } else { 1 }).then(|| n.to_le_bytes().to_vec()));

@@ -9,7 +9,7 @@ mod history;
 mod race;
 mod spaces;
 
-use history::History;
+use history::{DrawBatch, History, index_batch, row_batch};
 use race::Race;
 
 /// The number of batches in a history, unless `CAIRN_BATCHES` overrides it.
@@ -22,12 +22,22 @@ fn number(name: &str, default: u64) -> u64 {
 
 #[test]
 fn every_racing_read_is_right() {
+    run_races(row_batch);
+}
+
+/// The writer merges, splits and joins index blocks under the readers.
+#[test]
+fn reads_that_race_merges_are_right() {
+    run_races(index_batch);
+}
+
+fn run_races(batch: DrawBatch) {
     switch_planted_bug();
     let (first, rounds, batches) =
         (number("CAIRN_SEED", 7), number("CAIRN_ROUNDS", 1), number("CAIRN_BATCHES", BATCHES));
     for seed in first..first + rounds {
         println!("CAIRN_SEED={seed}");
-        let history = History::draw(seed, batches);
+        let history = History::draw(seed, batches, batch);
         let race = Race::new(&history);
         let reads = race.run(seed);
         println!("{reads} reads raced {batches} batches");

@@ -28,6 +28,8 @@ const BATCHES_PER_READ: u64 = 16;
 const BATCHES_PER_COLLECT: u64 = 16;
 /// The number of reads per long-lived snapshot.
 const LONG_READS: u64 = 60;
+/// The size of index blocks. It is small, so that they are often split and joined.
+const BLOCK_KEYS: usize = 6;
 
 /// The access pattern of a reader.
 #[derive(Clone, Copy)]
@@ -216,7 +218,8 @@ fn assert_rows(
 
 fn open(directory: &TempDir) -> Memtx {
     let home = (Arc::new(RealDisk) as _, directory.path().join("memtx"));
-    Memtx::open(MemtxConfig::default(), Some(home), &|_, _| {}).expect("the directory is sound")
+    Memtx::open_with_block_keys(MemtxConfig::default(), BLOCK_KEYS, Some(home), &|_, _| {})
+        .expect("the directory is sound")
 }
 
 fn operation<'a>(key: &'a [u8], row: &'a Row) -> Op<'a> {

@@ -4,7 +4,7 @@ use cairn_engine_api::Timestamp;
 
 use crate::EngineFactory;
 use crate::failure::Outcome;
-use crate::ops::{Generator, Mix, Step};
+use crate::ops::{Change, Generator, Mix, Step};
 use crate::world::World;
 
 const STEPS: usize = 800;
@@ -24,11 +24,28 @@ pub(super) fn whole_life_equals_the_model(factory: &dyn EngineFactory, seed: u64
     history(factory, seed, Mix::LIFE)
 }
 
+/// Checks a whole life in which all rows are empty, as in an index. An engine may store such entries differently.
+pub(super) fn index_entries_equal_the_model(factory: &dyn EngineFactory, seed: u64) -> Outcome {
+    edited_history(factory, seed, Mix::LIFE, |change| {
+        if let Change::Put { value, .. } = change {
+            value.clear();
+        }
+    })
+}
+
 fn history(factory: &dyn EngineFactory, seed: u64, mix: Mix) -> Outcome {
+    edited_history(factory, seed, mix, |_| {})
+}
+
+fn edited_history(factory: &dyn EngineFactory, seed: u64, mix: Mix, edit: fn(&mut Change)) -> Outcome {
     let mut generator = Generator::new(seed, mix);
     let mut world = World::new(factory)?;
     for number in 0..STEPS {
-        world.run(&generator.next()).map_err(|failure| failure.during(format_args!("step {number}")))?;
+        let mut step = generator.next();
+        if let Step::Apply(batch) = &mut step {
+            batch.changes.iter_mut().for_each(edit);
+        }
+        world.run(&step).map_err(|failure| failure.during(format_args!("step {number}")))?;
     }
     world.check_all(Timestamp::MAX)
 }

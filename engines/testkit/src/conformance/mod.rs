@@ -72,6 +72,7 @@ cases! {
     histories::reads_equal_the_model true,
     histories::reads_while_collecting_equal_the_model true,
     histories::whole_life_equals_the_model true,
+    histories::index_entries_equal_the_model true,
     histories::every_snapshot_of_a_history true,
     recovery::batch_is_applied_once true,
     recovery::checkpoint_covers_other_engines false,
