@@ -4,6 +4,8 @@
 //! million rows enters the overlay and the window in one pass and leaves them in one step, instead of a million
 //! insertions and removals on the core.
 
+pub(crate) mod deleted_prefix;
+
 use std::rc::Rc;
 
 use cairn_base::SpaceId;
@@ -144,7 +146,7 @@ impl Run {
 }
 
 /// An iterator over a key range of a run.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct RunScan<'a> {
     run: &'a Run,
     places: &'a [u32],
@@ -161,6 +163,15 @@ impl<'a> Iterator for RunScan<'a> {
         };
         self.places = rest;
         Some(self.run.visible(*place))
+    }
+
+    fn nth(&mut self, skipped: usize) -> Option<Self::Item> {
+        let left = self.places.len().saturating_sub(skipped);
+        self.places = match self.direction {
+            Direction::Forward => &self.places[self.places.len() - left..],
+            Direction::Backward => &self.places[..left],
+        };
+        self.next()
     }
 }
 

@@ -18,10 +18,11 @@ use crate::cursor::{Merge, Pulled, TxnCursor};
 use crate::engines::{Engines, Registered};
 use crate::error::TxnError;
 use crate::fetch::ReadTask;
-use crate::overlay::Overlay;
+use crate::overlay::{Overlay, OverlayScan};
 use crate::ports::Applier;
 use crate::readset::Read;
 use crate::record::{self, Record};
+use crate::run::deleted_prefix::{DeletedPrefixes, ScanRequest};
 use crate::txn::State;
 use crate::window::{Change, Window};
 use crate::writeset::WriteSet;
@@ -39,6 +40,7 @@ pub(super) struct CommittedStore {
     pub(super) window: Window,
     /// Spaces dropped since startup. No commit may write to them. Space ids are never reused.
     pub(super) dropped: FxHashSet<SpaceId>,
+    deleted_prefixes: DeletedPrefixes,
 }
 
 /// The apply progress of one engine.
@@ -65,7 +67,8 @@ impl CommittedStore {
         let codes = engines.slots().map(|(code, _)| usize::from(code.0) + 1).max().unwrap_or(0);
         let progress = (0..codes).map(|_| Progress { applied: start, ..Progress::default() }).collect();
         let window = Window::new(start.at, window_keys_max);
-        Self { engines, progress, overlay: Overlay::default(), window, dropped: FxHashSet::default() }
+        let (dropped, deleted_prefixes) = (FxHashSet::default(), DeletedPrefixes::default());
+        Self { engines, progress, overlay: Overlay::default(), window, dropped, deleted_prefixes }
     }
 
     /// Reads a committed row from the overlay or the engine, ignoring the transaction's own writes.
@@ -112,16 +115,35 @@ impl CommittedStore {
         let registered = self.engines.of(space)?;
         let own = state.writes.scan_as_of(state.view_mark(), space, range, direction);
         let unapplied = self.oldest_unapplied(space, at).is_some() && !fault!(ScanSkipsTheOverlay);
-        let overlay = unapplied.then(|| self.overlay.scan(space, range, at, direction));
+        let mut overlay = unapplied.then(|| self.overlay.scan(space, range, at, direction));
         let creation = self.overlay.creation(space);
         creation.into_iter().for_each(|index| state.depends_on(index));
         let engine = match state.writes.has_whole(space) || creation.is_some() {
             true => None,
-            false => Some(engine_scan(registered, space, range, at, direction)?),
+            false => {
+                let scan = ScanRequest { space, range, direction, at };
+                let rest = overlay.as_mut().and_then(|overlay| self.skip_deleted_prefix(state, scan, overlay));
+                Some(engine_scan(registered, space, rest.unwrap_or(range), at, direction)?)
+            }
         };
         let merge = Merge::new(direction, own, overlay, engine);
         let pulled = Pulled::default();
         Ok(TxnCursor { merge, state, engine: registered, space, at, range, direction, tracking, pulled })
+    }
+
+    /// See [`DeletedPrefixes::skip`].
+    fn skip_deleted_prefix<'a>(
+        &'a self,
+        state: &State,
+        scan: ScanRequest<'a>,
+        overlay: &mut OverlayScan<'a>,
+    ) -> Option<KeyRange<'a>> {
+        let ScanRequest { space, range, direction, at } = scan;
+        let oldest = self.progress(space.engine())?.unapplied.front()?;
+        let open = move || engine_scan(self.engines.of(space).ok()?, space, range, at, direction).ok();
+        let rest = self.deleted_prefixes.skip(scan, oldest, overlay, open)?;
+        state.depends_on(oldest.index);
+        Some(rest)
     }
 
     /// Returns the oldest commit that is visible at `at` and not yet applied by the engine of `space`. Only keys
