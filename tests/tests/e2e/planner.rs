@@ -105,6 +105,9 @@ fn check_fallback(client: &mut Client) {
     let (first, second) = (counted(client, query), counted(client, query));
     assert_eq!((first.0.as_str(), second.0.as_str()), ("300;299", "300;299"));
     assert!(second.1 < first.1 && first.1 < 4_000, "{first:?}, {second:?}");
+    // The queue comes from another row, so the planner assumes an average one.
+    let joined = "select t.id from ticket o join ticket t using (queue) where o.id = 1 order by t.at desc limit 5";
+    assert_reads(client, joined, 4_000);
     // The ordered scan now finds one row before it loses.
     client.ok("update ticket set state = 'archived' where id = 9999");
     assert_reads(client, query, 4_000);
@@ -128,6 +131,20 @@ fn plans_follow_skewed_and_correlated_values() {
         check_plans_follow_values(&mut client);
         check_union_all(&mut client);
         check_fallback(&mut client);
+    }
+}
+
+#[test]
+fn a_partition_is_read_by_the_index_of_the_rarer_value() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    client.ok("create table parent (day int, a int, b int) partition by list (day);
+         create table ticket partition of parent for values in (1);
+         create index on parent (a); create index on parent (b);
+         insert into parent select 1, greatest(i, 2000), least(i, 100) from generate_series(1, 2100) i");
+    client.ok("analyze parent; set cairn.executor = short");
+    for (a, b) in [(2_000, 5), (2_050, 100)] {
+        assert_reads(&mut client, &format!("select count(*) from parent where a = {a} and b = {b}"), 1);
     }
 }
 

@@ -28,6 +28,7 @@ use crate::plan::{NotShort, PlanOptions, Planned, Planner};
 pub(crate) struct BranchTemplate {
     rel: RelId,
     conditions: Vec<(Expr, bool)>,
+    preferred: Vec<usize>,
     order: Vec<ExprSort>,
     may_stop: bool,
     /// The registers of the outer columns that the conditions read.
@@ -48,7 +49,7 @@ impl BranchTemplate {
 
         let planner = Planner::new(catalog, PlanOptions::default());
         let shape = planner.shape(&map.partition);
-        let path = branch_path(&shape, rel, &conditions.iter().collect::<Vec<_>>(), &order);
+        let path = branch_path(&shape, rel, &conditions.iter().collect::<Vec<_>>(), &self.preferred, &order);
         let mut builder = Builder::new(&planner);
         builder.registers.resize(self.register + 1, None);
         (builder.relations, builder.aliases) = (self.relations.clone(), self.aliases.clone());
@@ -95,6 +96,7 @@ impl Builder<'_> {
         let template = BranchTemplate {
             rel,
             conditions: conditions.clone(),
+            preferred: scan.preferred.clone(),
             order: order.clone(),
             may_stop,
             relations,

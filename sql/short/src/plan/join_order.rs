@@ -171,7 +171,8 @@ impl JoinSearch<'_, '_> {
     /// Returns whether the work of a path hardly depends on estimates.
     fn is_predictable(&self, path: &JoinPath) -> bool {
         let first = &path.steps[0].input;
-        first.is_single()
+        // One row can have very many partners, of which a page needs few.
+        first.is_single() && (path.is_single || self.goal.limit.is_none() || self.goal.order.is_empty())
             || matches!(&first.source, Source::Table(_, _, access, _) if access.is_nearest())
             || path.is_plain_scan() && path.sorted == self.goal.order.len()
     }

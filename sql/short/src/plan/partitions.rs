@@ -10,7 +10,7 @@ use std::sync::Arc;
 use cairn_sql_binder::tree::{Expr, ExprSort, RelId};
 use cairn_sql_catalog::partition::ColumnMap;
 use cairn_sql_catalog::schema::Table;
-use cairn_sql_types::{SqlError, Type};
+use cairn_sql_types::{Datum, SqlError, Type, TypeId};
 
 use super::Planner;
 use super::access::{Access, AccessPlanner, Method, OPEN_RANGE, Restrictions};
@@ -32,6 +32,8 @@ pub(crate) struct PartitionScan {
     pub(crate) pushed: Conjuncts,
     /// The same conjuncts without subqueries, each with whether it must be tested or only serves to find rows.
     pub(crate) conditions: Vec<(Expr, bool)>,
+    /// The positions of the conditions that the sample of the representative partition shows to be the best bounds.
+    pub(crate) preferred: Vec<usize>,
     /// The subqueries that were taken from them. They are evaluated once, before the first partition is read.
     pub(crate) subqueries: Vec<Expr>,
     /// The order of the returned rows, by columns of the table.
@@ -49,18 +51,40 @@ pub(crate) struct BranchPath {
     pub(crate) is_sorted: bool,
 }
 
-/// Chooses the access path of one partition.
-pub(crate) fn branch_path(shape: &TableShape, rel: RelId, conjuncts: &[&Expr], order: &[ExprSort]) -> BranchPath {
+/// Chooses the access path of one partition. See [`PartitionScan::preferred`].
+pub(crate) fn branch_path(
+    shape: &TableShape,
+    rel: RelId,
+    conjuncts: &[&Expr],
+    preferred: &[usize],
+    order: &[ExprSort],
+) -> BranchPath {
+    let is_preferred = |path: &Access| path.is_single() || preferred.iter().all(|at| path.used.contains(at));
+    let mut best = default_path(shape, rel, conjuncts, order);
+    if !is_preferred(&best.0) {
+        let always = Expr::Const(Datum::Bool(true), Type::plain(TypeId::BOOL));
+        let only: Vec<&Expr> =
+            (0..conjuncts.len()).map(|at| if preferred.contains(&at) { conjuncts[at] } else { &always }).collect();
+        let (mut path, is_sorted) = default_path(shape, rel, &only, order);
+        path.enforced.retain(|at| preferred.contains(at));
+        if is_preferred(&path) {
+            best = (path, is_sorted);
+        }
+    }
+    BranchPath { method: best.0.method, enforced: best.0.enforced, is_sorted: best.1 }
+}
+
+/// Returns the best path without statistics, and whether it provides the order.
+fn default_path(shape: &TableShape, rel: RelId, conjuncts: &[&Expr], order: &[ExprSort]) -> (Access, bool) {
     let statistics = TableStatistics::default();
     let (planner, given) = (AccessPlanner::new(shape, rel, &statistics), Restrictions { conjuncts, set_sizes: &[] });
     // A choice among sorted scans needs registers of its own, which the running plan does not have.
     let is_usable =
         |path: &Access| path.sorted == order.len() && (order.is_empty() || !matches!(path.method, Method::Choice(_)));
-    let (path, is_sorted) = match planner.paths(given, order).into_iter().find(is_usable) {
+    match planner.paths(given, order).into_iter().find(is_usable) {
         Some(path) => (path, true),
         None => (planner.paths(given, &[]).swap_remove(0), false),
-    };
-    BranchPath { method: path.method, enforced: path.enforced, is_sorted }
+    }
 }
 
 /// Replaces the subqueries and routine calls that do not read `rel` with columns of [`SUBQUERY_VALUES`].
@@ -107,6 +131,7 @@ impl Planner<'_> {
         let is_column = |key: &&ExprSort| matches!(key.expr, Expr::Column(own, column, _) if is_stored(own, column));
         let order = &order[..order.iter().take_while(is_column).count()];
         let (sample, visited) = (self.representative(table), self.partitions_visited(rel, table, &plain));
+        let is_sampled = self.statistics(&sample).sample.is_some();
         let input = |of_sample: Rc<Input>| {
             let Input { source: Source::Table(_, _, access, used), cost, analytics_surcharge, sorted, .. } =
                 Rc::into_inner(of_sample)?
@@ -129,12 +154,14 @@ impl Planner<'_> {
                     rest.push(conjunct.clone());
                 }
             }
+            let bounds_scan = |at: &usize| is_sampled && used.iter().any(|own| Rc::ptr_eq(own, &pushed[*at]));
+            let preferred = (0..pushed.len()).filter(bounds_scan).collect();
             let startup = if sorted > 0 { cost.startup * visited } else { cost.startup };
             // A unique key of the parent finds one row, however many partitions are searched.
             let rows = if access.is_single() { cost.rows } else { cost.rows * visited };
             let cost = Cost { rows, startup, total: cost.total * visited, once: cost.once };
             let (table, order, sample) = (table.clone(), order[..sorted].to_vec(), (sample.clone(), access, used));
-            let scan = PartitionScan { rel, table, pushed, conditions, subqueries, order, sample };
+            let scan = PartitionScan { rel, table, pushed, conditions, preferred, subqueries, order, sample };
             Some(Rc::new(Input {
                 source: Source::Partitions(Box::new(scan)),
                 filter: in_test_order(&rest),
