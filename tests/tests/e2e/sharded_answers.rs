@@ -155,3 +155,14 @@ fn copy_checks_cross_shard_keys_in_every_batch() {
         client.ok("drop table child");
     }
 }
+
+#[test]
+fn explain_analyze_enforces_the_keys_to_a_local_table() {
+    let server = start();
+    let mut client = server.connect();
+    client.ok("create table parent (id int primary key); insert into parent select generate_series(1, 8)");
+    create_children(&mut client, "parent", "on delete cascade");
+    assert_eq!(client.err("explain analyze update parent set id = 9 where id = 1"), "23503");
+    client.ok("explain analyze delete from parent where id > 2");
+    assert_eq!(client.ok(CHILDREN).value(), "1 2");
+}

@@ -66,9 +66,11 @@ pub async fn run_explain(
         false => local_plan(backend, &inner, params, deadline).await?,
     };
     let planning = began.elapsed().as_secs_f64() * 1e3;
+    let writes = inner.tables().iter().any(|used| used.write) && !matches!(**statement, Statement::Ddl(_));
+    let may_reach_shards = is_remote || writes && backend.remote.has_cross_shard_constraints(backend);
     let count = match *analyze {
         false => None,
-        true if is_remote || modify::fires_triggers(backend, &inner) => {
+        true if may_reach_shards || modify::fires_triggers(backend, &inner) => {
             Some(run_discarding_output(backend, inner.clone(), params).await?)
         }
         true => Some(run_explained(backend, &inner, params, deadline).await?),
