@@ -20,7 +20,7 @@ use cairn_txn::{Applier, record};
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::Error;
+use crate::{Error, memory};
 
 /// Interval of retries while the disk is full.
 const SPACE_RETRY: Duration = Duration::from_millis(500);
@@ -220,6 +220,9 @@ fn run(
         let failed = matches!(report, Report::Failed(_));
         if reports.send(report).is_err() || failed {
             return;
+        }
+        if !slow && inbox.is_empty() {
+            memory::release();
         }
     }
 }

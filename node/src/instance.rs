@@ -83,13 +83,14 @@ impl Instance {
         let accepted = CancelRegistry::new(sessions_max);
         let (node_metrics, sessions) = (resources.metrics(), [cancels.clone(), accepted.clone()]);
         let subscriptions = resources.subscriptions();
+        let analytics = settings::analytics(&config, location.path())?;
         let context = Rc::new(Context {
-            metrics: node_metrics.register(&storage.engines),
+            metrics: node_metrics.register(&storage.engines, &analytics),
             statistics: Arc::new(CumulativeStatistics::new(Box::new(move || {
                 let sessions = sessions.iter().map(CancelRegistry::len).sum();
                 [node_metrics.collect(sessions, sessions_max), subscriptions.metrics()].concat()
             }))),
-            analytics: settings::analytics(&config, location.path())?,
+            analytics,
             readers: Rc::new(readers),
             requests: sender,
             remote: RemoteSets::new(&config, matches!(replayed, Replayed::Replicated(_)))?,

@@ -69,6 +69,7 @@ mod log_driver;
 mod login_services;
 mod machine;
 mod maintenance;
+mod memory;
 mod metrics;
 mod options;
 mod reader_cores;
@@ -100,6 +101,8 @@ pub use engines::{EngineLocation, Engines, Registration};
 pub use error::Error;
 pub use handle::{Handle, Inbox};
 pub use lifecycle::{Stop, run};
+#[doc(hidden)]
+pub use memory::set_memory_release;
 pub use options::{Options, Progress};
 pub use reception::tls_acceptor;
 #[doc(hidden)]

@@ -20,7 +20,7 @@ use crate::metrics::InstanceMetrics;
 use crate::recovery::Storage;
 use crate::services::Request;
 use crate::ticker::Ticker;
-use crate::{Error, checkpoint, log_driver, machine};
+use crate::{Error, checkpoint, log_driver, machine, memory};
 
 /// Interval of garbage collection and of the checks for timeouts and checkpoints.
 const TICK: Duration = Duration::from_millis(100);
@@ -30,6 +30,8 @@ const COLLECT_AGAIN: Duration = Duration::from_millis(10);
 const COLLECT: Duration = Duration::from_millis(1);
 /// Interval at which the synced position of the WAL is recorded.
 const NOTE_EVERY: Duration = Duration::from_secs(60);
+/// Interval at which the core frees its empty allocator pages.
+const RELEASE_EVERY: Duration = Duration::from_secs(2);
 /// Pause before an automatic checkpoint after a failed one, as in PostgreSQL.
 const CHECKPOINT_RETRY: Duration = Duration::from_secs(1);
 
@@ -166,8 +168,12 @@ impl Maintenance {
             seconds: config.checkpoint_seconds,
             log_bytes: config.checkpoint_log_bytes,
         };
-        let memory = machine::MemoryWatch::new();
-        let ticker = Ticker::start(TICK, move || large::set_low_memory(memory.is_low()))
+        let watch = machine::MemoryWatch::new();
+        let check_memory = move || {
+            memory::release();
+            large::set_low_memory(watch.is_low());
+        };
+        let ticker = Ticker::start(TICK, check_memory)
             .map_err(|error| Error::io("cannot start the maintenance ticker", error))?;
         let checkpointing = Checkpointing::default();
         Ok(Rc::new(Self { schedule, owner, log, note, engines, appliers, ticker, checkpointing, metrics }))
@@ -182,12 +188,17 @@ impl Maintenance {
         // Whether garbage remains to be collected on the core.
         let mut garbage = false;
         let mut last_checkpoint = Instant::now();
+        let mut last_release = Instant::now();
         self.publish_metrics();
         let mut last_note = (Instant::now(), LogIndex::ZERO);
         loop {
             let deadline = self.next_deadline();
             tokio::select! {
                 () = self.ticker.next() => {
+                    if last_release.elapsed() >= RELEASE_EVERY {
+                        last_release = Instant::now();
+                        memory::release();
+                    }
                     self.owner.on_shard(&mut Shard::tick);
                     if let Some(Err(error)) = self.owner.primary().map(|core| core.drop_expired_spaces()) {
                         tracing::debug!(%error, "cannot remove dropped tables from the history yet");

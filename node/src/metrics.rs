@@ -8,11 +8,12 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Instant;
 
 use cairn_engine_api::{Engine, EngineStats};
+use cairn_sql_analytics::Analytics;
 use cairn_sql_session::replication::SlotOverview;
 use cairn_sql_session::{Histogram, HistogramSnapshot, Metric, ReplicaSetOverview, ShardCounter, ShardCounters};
 use cairn_storage::{Log, Registered};
 
-use crate::machine;
+use crate::{machine, memory};
 
 /// The instances of a node: the database, and the per-core shards.
 #[derive(Clone, Default)]
@@ -22,6 +23,7 @@ pub(crate) struct NodeMetrics(Arc<Mutex<Vec<Arc<InstanceMetrics>>>>);
 pub(crate) struct InstanceMetrics {
     /// Weak, because a shutdown waits until nothing else uses the engines.
     engines: Vec<(&'static str, Weak<dyn Engine>)>,
+    analytics: Weak<Analytics>,
     started: Instant,
     wal_writes: Histogram,
     published: Mutex<Published>,
@@ -83,9 +85,10 @@ impl InstanceMetrics {
 
 impl NodeMetrics {
     /// Adds an instance.
-    pub(crate) fn register(&self, engines: &[Registered]) -> Arc<InstanceMetrics> {
+    pub(crate) fn register(&self, engines: &[Registered], analytics: &Arc<Analytics>) -> Arc<InstanceMetrics> {
         let instance = Arc::new(InstanceMetrics {
             engines: engines.iter().map(|registered| (registered.name, Arc::downgrade(&registered.engine))).collect(),
+            analytics: Arc::downgrade(analytics),
             started: Instant::now(),
             wal_writes: Histogram::default(),
             published: Mutex::default(),
@@ -127,11 +130,25 @@ impl NodeMetrics {
         let resident =
             |bytes: u64| Metric::gauge("cairn_resident_memory_bytes", "Memory of the process.", bytes as f64);
         metrics.extend(machine::resident_bytes().map(resident));
+        metrics.push(memory::metric(memory_components(&instances)));
         metrics.extend(engine_metrics(&instances));
         metrics.extend(published.iter().filter(|own| !own.slots.is_empty()).flat_map(|own| slot_metrics(&own.slots)));
         metrics.extend(published.into_iter().find_map(|own| own.raft).into_iter().flat_map(raft_metrics));
         metrics
     }
+}
+
+/// Returns the memory that the engines and column caches count themselves.
+fn memory_components(instances: &[Arc<InstanceMetrics>]) -> Vec<(String, u64)> {
+    let mut components: BTreeMap<String, u64> = BTreeMap::new();
+    for (name, engine) in instances.iter().flat_map(|instance| &instance.engines) {
+        for (part, bytes) in engine.upgrade().map(|engine| engine.memory_usage()).unwrap_or_default() {
+            *components.entry(format!("{name} {part}")).or_default() += bytes;
+        }
+    }
+    let pools = instances.iter().filter_map(|instance| instance.analytics.upgrade());
+    components.insert("column cache".to_owned(), pools.map(|pool| pool.column_cache_bytes() as u64).sum());
+    components.into_iter().collect()
 }
 
 fn engine_metrics(instances: &[Arc<InstanceMetrics>]) -> [Metric; 2] {

@@ -9,6 +9,16 @@ use mimalloc::MiMalloc;
 unsafe extern "C" {
     /// mimalloc's `malloc`. Returns null, or a block that is aligned to at least a word.
     safe fn mi_malloc(size: usize) -> *mut c_void;
+    /// Initializes the calling thread's heap, unless it has one.
+    safe fn mi_thread_init();
+    /// Frees the calling thread's empty pages, and purges the process's unused memory. Does nothing without a heap.
+    safe fn mi_collect(force: bool);
+}
+
+/// Returns the memory that has been unused for mimalloc's purge delay, one second, to the operating system.
+pub(crate) fn release() {
+    mi_thread_init();
+    mi_collect(false);
 }
 
 /// The global allocator.

@@ -6,5 +6,6 @@ mod allocator;
 static ALLOCATOR: cairn::CountingAllocator<allocator::Allocator> = cairn::CountingAllocator::new(allocator::Allocator);
 
 fn main() {
+    cairn_node::set_memory_release(allocator::release);
     cairn::main(&[])
 }

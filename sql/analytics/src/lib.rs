@@ -94,6 +94,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Instant;
 
+use cairn_sql_binder::plan_tree::PlanTree;
 use cairn_sql_binder::tree::Query;
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::functions::Facts;
@@ -153,11 +154,17 @@ pub struct Analytics {
 #[derive(Debug)]
 pub struct PreparedQuery {
     query: Arc<Query>,
-    explain: Vec<String>,
+    explain: PlanTree,
     plan: CachedPlan,
 }
 
 impl PreparedQuery {
+    /// Describes the plan, for EXPLAIN.
+    #[doc(hidden)]
+    pub fn tree(&self) -> PlanTree {
+        self.explain.clone()
+    }
+
     /// Returns how many runs could not use a cached plan.
     pub fn plans_made(&self) -> u64 {
         self.plan.made()
@@ -233,6 +240,12 @@ impl Analytics {
     #[must_use]
     pub fn with_share(self, percent: u8) -> Self {
         Self { throttle: Arc::new(Throttle::new(self.threads.count, percent)), ..self }
+    }
+
+    /// Returns the size of the column cache.
+    #[doc(hidden)]
+    pub fn column_cache_bytes(&self) -> usize {
+        self.cache.bytes()
     }
 
     /// Registers a core with the throttle. The core increments the returned counter for each response.
@@ -329,6 +342,18 @@ impl Analytics {
         answered.await.map_err(|_| SqlError::internal("background computation terminated unexpectedly"))
     }
 
+    /// Returns the number of threads that one statement may use.
+    #[doc(hidden)]
+    pub fn thread_count(&self) -> usize {
+        self.threads.count
+    }
+
+    /// Starts background work on a pool thread.
+    #[doc(hidden)]
+    pub fn spawn(&self, work: impl FnOnce() + Send + 'static) -> Result<(), SqlError> {
+        self.pool.run(move |_permit| async move { work() }).map_err(no_thread)
+    }
+
     /// Creates an empty spool.
     pub fn spool(&self) -> Spool {
         Spool::new(&self.spill_dir)
@@ -342,7 +367,7 @@ impl Analytics {
 
     /// Returns the lines of the plan, for EXPLAIN.
     pub fn explain(&self, query: &PreparedQuery) -> Vec<String> {
-        query.explain.clone()
+        query.explain.text()
     }
 }
 
@@ -381,5 +406,5 @@ fn prepare(query: Arc<Query>, params: usize, resources: &Resources) -> Result<Ar
     let run = Arc::new(Run::without_data(params));
     let session = run::session(resources, None, MemoryMode::Fit, &wide_rows::BatchSize::new(leaf::BATCH), false)?;
     let (plan, _) = run::plan(&query, &run, &session, MemoryMode::Fit)?;
-    Ok(Arc::new(PreparedQuery { explain: explain::lines(&plan, &session), query, plan: CachedPlan::default() }))
+    Ok(Arc::new(PreparedQuery { explain: explain::tree(&plan, &session), query, plan: CachedPlan::default() }))
 }

@@ -22,8 +22,8 @@ type Job = Box<dyn FnOnce(&Runtime) + Send>;
 /// The stack size of a thread, large because planning and evaluation recurse. Only touched pages use memory.
 pub(crate) const STACK_BYTES: usize = 32 << 20;
 
-/// How long an idle thread waits for a job before it exits.
-const IDLE: Duration = Duration::from_secs(10);
+/// How long an idle thread waits for a job before it exits. Until then the allocator retains its pages.
+const IDLE: Duration = Duration::from_secs(2);
 
 /// A pool of threads. After it is dropped, they finish their jobs and exit.
 #[derive(Debug)]

@@ -348,3 +348,29 @@ fn postgres_exporter_collects_without_errors() {
         assert!(!values(prefix).is_empty(), "{prefix} is missing");
     }
 }
+
+#[test]
+fn the_memory_view_shows_compact_indexes() {
+    let mut server = Server::start(&[]);
+    let bytes = |client: &mut Client, part: &str| -> u64 {
+        value(client, &format!("select sum(bytes) from cairn_memory where component ~ '{part}'")).parse().expect(part)
+    };
+    let mut client = server.connect();
+    client.ok("create table t (id int primary key, n int)");
+    client.ok("insert into t select i, i / 10 from generate_series(1, 20000) i");
+    client.ok("create index on t (n)");
+    client.ok("checkpoint");
+    client.ok("delete from t where n < 500");
+    for _ in 0..2 {
+        assert_eq!(value(&mut client, "select min(n) from t"), "500");
+        assert_eq!(value(&mut client, "select count(*) from t where n between 490 and 509"), "100");
+        eventually(60, "an index entry takes less than 8 bytes", || {
+            (15_000..8 * 15_000).contains(&bytes(&mut client, "memtx index blocks"))
+        });
+        assert!(bytes(&mut client, "memtx rows") > 15_000 * 32);
+        assert!(bytes(&mut client, "program") > 1 << 20 && bytes(&mut client, "other") > 0);
+        server.kill();
+        server.restart().expect("the server restarts");
+        client = server.connect();
+    }
+}

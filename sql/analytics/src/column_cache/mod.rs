@@ -107,6 +107,12 @@ pub(crate) enum ScanMode {
     Read(Vec<Arc<Part>>),
 }
 
+impl CachedTable {
+    fn bytes(&self) -> usize {
+        self.parts.iter().map(|part| part.block.bytes()).sum()
+    }
+}
+
 impl Part {
     fn changed(&self) -> MutexGuard<'_, Changed> {
         self.changed.lock().unwrap_or_else(PoisonError::into_inner)
@@ -161,13 +167,12 @@ impl State {
 
     /// Evicts the least recently used tables until the rest fit.
     fn shrink(&mut self, bytes_max: usize) {
-        let bytes = |copy: &CachedTable| copy.parts.iter().map(|part| part.block.bytes()).sum::<usize>();
-        let mut total: usize = self.tables.values().map(bytes).sum();
+        let mut total: usize = self.tables.values().map(CachedTable::bytes).sum();
         while total > bytes_max {
             let Some(oldest) = self.tables.iter().min_by_key(|(_, copy)| copy.used).map(|(space, _)| *space) else {
                 return;
             };
-            total -= self.tables.remove(&oldest).as_ref().map_or(0, bytes);
+            total -= self.tables.remove(&oldest).as_ref().map_or(0, CachedTable::bytes);
         }
     }
 }
@@ -185,6 +190,11 @@ impl ColumnCache {
             self.state.clear_poison();
             state
         })
+    }
+
+    /// Returns the size of the cached columns.
+    pub(crate) fn bytes(&self) -> usize {
+        self.state().tables.values().map(CachedTable::bytes).sum()
     }
 
     /// Decides how a full scan reads the table.

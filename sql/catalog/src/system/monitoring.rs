@@ -1,10 +1,12 @@
-//! `cairn_metric`, `cairn_statement`, `cairn_stat_shards`, and the views of the extension `pg_stat_statements`.
+//! `cairn_metric`, `cairn_memory`, `cairn_statement`, `cairn_stat_shards`, and the views of `pg_stat_statements`.
 
 use cairn_sql_types::Datum;
 use cairn_sql_types::functions::{PG_STAT_STATEMENTS as EXTENSION, STATEMENT_COLUMNS};
 
 use super::activity::HIDDEN_QUERY;
-use super::columns::{CAIRN_METRIC, CAIRN_STAT_SHARDS, CAIRN_STATEMENT, Definition, PG_STAT_STATEMENTS_INFO};
+use super::columns::{
+    CAIRN_MEMORY, CAIRN_METRIC, CAIRN_STAT_SHARDS, CAIRN_STATEMENT, Definition, PG_STAT_STATEMENTS_INFO,
+};
 use super::row::Row;
 use super::session_dependent;
 use super::statistics::zeros;
@@ -18,6 +20,7 @@ const PG_STAT_STATEMENTS: Definition =
     Definition { oid: Oid(16062), schema: Oid::PG_CATALOG, name: EXTENSION, view: true, columns: STATEMENT_COLUMNS };
 
 pub(super) const METRICS: SystemRelation = session_dependent(CAIRN_METRIC, metrics);
+pub(super) const MEMORY: SystemRelation = session_dependent(CAIRN_MEMORY, memory);
 pub(super) const SHARDS: SystemRelation = session_dependent(CAIRN_STAT_SHARDS, shards);
 pub(super) const STATEMENTS: SystemRelation =
     session_dependent(CAIRN_STATEMENT, |_, facts| statements(&CAIRN_STATEMENT, facts));
@@ -45,6 +48,15 @@ fn metrics(_: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
         }
     }
     rows
+}
+
+fn memory(_: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
+    let metrics = facts.statistics.metrics().into_iter().filter(|metric| metric.name == "cairn_memory_bytes");
+    let row = |sample: Sample| {
+        let bytes = Datum::Int8(sample.value as i64);
+        Some(Row::of(&CAIRN_MEMORY).set("component", sample.label?.1).set("bytes", bytes).done())
+    };
+    metrics.flat_map(|metric| metric.samples).filter_map(row).collect()
 }
 
 fn shards(_: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {

@@ -5,7 +5,7 @@ use cairn_sql_types::{Datum, Numeric, TypeId};
 
 use super::columns as c;
 use super::row::Row;
-use super::{monitoring, relation, session_dependent};
+use super::{column_statistics, monitoring, relation, session_dependent};
 use crate::cumulative::{RelationCounter, RelationCounts};
 use crate::functions::Facts;
 use crate::functions::size::rows;
@@ -60,8 +60,10 @@ pub(super) static RELATIONS: &[SystemRelation] = &[
     session_dependent(c::PG_STAT_BGWRITER, |_, facts| untracked(&c::PG_STAT_BGWRITER, facts)),
     session_dependent(c::PG_STAT_ARCHIVER, |_, facts| untracked(&c::PG_STAT_ARCHIVER, facts)),
     session_dependent(c::PG_STAT_WAL, |_, facts| untracked(&c::PG_STAT_WAL, facts)),
+    column_statistics::VIEW,
     monitoring::METRICS,
     monitoring::STATEMENTS,
+    monitoring::MEMORY,
     monitoring::SHARDS,
 ];
 

@@ -8,6 +8,9 @@ definitions! {
     CAIRN_METRIC = 16060, PG_CATALOG, "cairn_metric", true => [
         ("name", TEXT), ("labels", JSONB), ("value", FLOAT8),
     ];
+    CAIRN_MEMORY = 16069, PG_CATALOG, "cairn_memory", true => [
+        ("component", TEXT), ("bytes", INT8),
+    ];
     CAIRN_STATEMENT = 16061, PG_CATALOG, "cairn_statement", true => [
         ("userid", OID), ("dbid", OID), ("toplevel", BOOL), ("queryid", INT8), ("query", TEXT), ("calls", INT8),
         ("total_exec_time", FLOAT8), ("min_exec_time", FLOAT8), ("max_exec_time", FLOAT8), ("mean_exec_time", FLOAT8),
