@@ -9,6 +9,9 @@ use cairn_engine_api::{Direction, Engine, EngineError, KeyRange};
 use crate::bounds::OwnedRange;
 use crate::locks::TxnId;
 
+/// The size from which a range read may evict its own first rows.
+const EVICTING_BYTES: usize = 128 << 10;
+
 /// A read that missed the cache on a core. [`ReadTask::run`] repeats it on any thread with the engine's blocking
 /// methods and discards the rows, which leaves the blocks in the engine's cache.
 pub struct ReadTask {
@@ -96,18 +99,41 @@ impl ReadTask {
                 let mut row = Vec::new();
                 Ok(usize::from(self.engine.get(self.space, key, self.at, &mut row)?))
             }
-            What::Keys(keys) => self.engine.load_keys(self.space, keys, self.at),
-            What::Range { range, direction, rows_max } => self.run_range(range.as_range(), *direction, *rows_max),
+            What::Keys(keys) => {
+                let rows = self.engine.load_keys(self.space, keys, self.at)?;
+                // In a small cache, the others can evict the first row, which the reader is waiting for.
+                if let Some(first) = keys.first() {
+                    self.engine.get(self.space, first, self.at, &mut Vec::new())?;
+                }
+                Ok(rows)
+            }
+            What::Range { range, direction, rows_max } => {
+                let (rows, bytes) = self.run_range(range.as_range(), *direction, *rows_max)?;
+                // In a small cache, reading ahead can evict the rows that the cursor needs first.
+                if bytes > EVICTING_BYTES {
+                    self.run_range(range.as_range(), *direction, rows_max.saturating_sub(Self::ROWS_AHEAD) + 1)?;
+                }
+                Ok(rows)
+            }
         }
     }
 
-    fn run_range(&self, range: KeyRange<'_>, direction: Direction, rows_max: usize) -> Result<usize, EngineError> {
+    /// Returns the number of rows read and their bytes.
+    fn run_range(
+        &self,
+        range: KeyRange<'_>,
+        direction: Direction,
+        rows_max: usize,
+    ) -> Result<(usize, usize), EngineError> {
         let mut cursor = self.engine.scan(self.space, range, self.at, direction)?;
-        let mut rows = 0;
-        while rows < rows_max && cursor.next()?.is_some() {
+        let (mut rows, mut bytes) = (0, 0);
+        while rows < rows_max
+            && let Some(entry) = cursor.next()?
+        {
             rows += 1;
+            bytes += entry.key.len() + entry.value.len();
         }
-        Ok(rows)
+        Ok((rows, bytes))
     }
 }
 
