@@ -54,6 +54,7 @@ pub fn default_of(method: Method, ty: TypeId) -> Option<&'static OperatorClass> 
 fn taken_as(ty: TypeId) -> TypeId {
     match ty {
         TypeId::VARCHAR => TypeId::TEXT,
+        TypeId::CIDR => TypeId::INET,
         TypeId::REGPROC | TypeId::REGCLASS | TypeId::REGTYPE | TypeId::REGNAMESPACE | TypeId::REGROLE => TypeId::OID,
         TypeId::REGCONFIG | TypeId::REGDICTIONARY => TypeId::OID,
         ty if ty.element().is_some() => TypeId::ANYARRAY,

@@ -32,6 +32,9 @@ use crate::write::messages::{ErrorContext, key_value, with_table};
 /// SQLSTATE `exclusion_violation`.
 pub(crate) const EXCLUSION_VIOLATION: SqlState = SqlState::of(b"23P01");
 
+/// The number of candidates for a conflict that are collected before their rows are compared.
+const CANDIDATE_BATCH: usize = 32;
+
 /// The comparisons of an exclusion constraint.
 pub(crate) struct Exclusion {
     /// The key part and operator of each element, in the constraint's order.
@@ -194,8 +197,16 @@ impl IndexShape {
         if let Some((at, class)) = exclusion.token {
             let mut scan =
                 RegionScan::new(self.index.space, &group, &[], class, Region::overlapping(class, &values[at])?);
+            let mut batch: Vec<(Vec<u8>, Vec<u8>)> = Vec::new();
             while !scan.is_complete() {
-                scan.step(shard, txn, Reading::Locked, &mut |key| compare(key).map(drop))?;
+                scan.step(shard, txn, Reading::Locked, &mut |token, key| {
+                    batch.push((token[1..].to_vec(), key.to_vec()))
+                })?;
+                if scan.is_complete() || batch.len() >= CANDIDATE_BATCH {
+                    // Without their levels, tokens sort by position, so the error names the earliest range.
+                    batch.sort_unstable();
+                    batch.drain(..).try_for_each(|(_, key)| compare(&key).map(drop))?;
+                }
             }
             return Ok(());
         }

@@ -190,7 +190,7 @@ fn inverted_indexes_without_entries_are_unused_until_reindex() {
     client.ok("begin; reindex table vinyl_item; rollback");
     assert_searches(&mut client, false);
     let commands = client.ok("select command from cairn_unbuilt_index").text();
-    assert_eq!(commands.split(';').count(), 12, "{commands}");
+    assert_eq!(commands.split(';').count(), 14, "{commands}");
     client.ok(&commands);
     server.kill();
     server.restart().expect("the directory opens again");
@@ -250,7 +250,12 @@ fn stored_vectors_of_released_versions_are_read() {
             assert_answers(&mut client, &[(&format!("table {table} order by id"), rows), (&found, "1")]);
         }
         let indexes = "select count(*) from pg_indexes where indexdef ~ 'hnsw.*cosine_ops|ivfflat.*l2_ops'";
-        assert_answers(&mut client, &[(indexes, "4")]);
+        assert_answers(&mut client, &[(indexes, "4"), ("select count(*) from cairn_unbuilt_index", "4")]);
+        let nearest = ("select id from memtx_item order by dense <=> '[1,0,-2]' limit 1", "1");
+        assert_answers(&mut client, &[nearest]);
+        client.ok("reindex table memtx_item");
+        assert_answers(&mut client, &[nearest, ("select count(*) from cairn_unbuilt_index", "2")]);
+        crate::check::check(&server, &[], 0);
     }
 }
 
@@ -361,6 +366,37 @@ fn stored_tokens_of_released_versions_are_found() {
         unpack(fixture, &server.data());
         server.restart().expect("the fixture opens");
         assert_searches(&mut server.connect(), true);
+    }
+}
+
+/// `cairn check` computes every entry again, so it fails if a token or code changes.
+#[test]
+fn stored_regions_and_vector_trees_of_released_versions_are_searched() {
+    for fixture in fixtures("regions-") {
+        let mut server = Server::prepare(&SMALL_FILES);
+        unpack(&fixture, &server.data());
+        server.restart().expect("the fixture opens");
+        crate::check::check(&server, &[], 0);
+        let mut client = server.connect();
+        client.ok("set cairn.approximate_search = on; analyze");
+        for clauses in [
+            "where n between 106 and 107",
+            "where word = 'w106'",
+            "where room = 1 and stay @> 107",
+            "where span && '[106.2,107.2]'",
+            "where net <<= '10.0.0.106/31'",
+            "where path @> 'top.a106.b'",
+            "where frame && '(6,5),(7,5)'",
+            "where words @@ 'international106'",
+            "order by place <-> '(6.8,5)' limit 1",
+            "order by dense <-> '[6.8,5]' limit 1",
+        ] {
+            for query in ["memtx_item", "vinyl_item"].map(|table| format!("select id from {table} {clauses}")) {
+                assert_eq!(client.ok(&query).text(), "106", "{query}");
+                let plan = client.ok(&format!("explain {query}")).text();
+                assert!(plan.contains("Index"), "{query}: {plan}");
+            }
+        }
     }
 }
 

@@ -1,6 +1,9 @@
 //! Inverted indexes. Random conditions must select the same rows from an indexed table as from a copy without indexes,
 //! after every kind of write. `CAIRN_SEED` repeats a run, and `CAIRN_COMPARE_PORT` puts the copy on PostgreSQL.
 
+mod nearest;
+mod regions;
+
 use cairn_tests::{Client, ENGINES, Server, Tiers, number, seed};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -107,6 +110,34 @@ impl Generator {
         }
     }
 
+    fn regex(&mut self, depth: u32) -> String {
+        let atoms = self.list(3, "", |this| {
+            let atom = match this.random.random_range(0..6 + depth) {
+                0 => this.pick(&[".", "[]a-c]", "[^[:digit:]|]", "\\w", "\\-", "\\u0061", "(?=a)a"]).to_owned(),
+                6 => format!("({}|{})", this.regex(depth - 1), this.regex(depth - 1)),
+                _ => this.pick(this.pieces).to_owned(),
+            };
+            atom + this.pick(&["", "", "", "", "", "", "?", "*", "+", "{0,2}", "{1,}?"])
+        });
+        format!("{}{atoms}{}", self.pick(&["^", ""]), self.pick(&["$", "", ""]))
+    }
+
+    fn accessors(&mut self) -> String {
+        self.list(2, "", |this| this.pick(&[".a", ".a", ".b", ".b", "[*]", "[0]", ".*", ".**", ".size()"]).to_owned())
+    }
+
+    fn json_predicate(&mut self, start: &str, depth: u32) -> String {
+        if depth == 0 || self.random.random_bool(0.4) {
+            return format!("{start}{} {} {}", self.accessors(), self.pick(&["==", "==", "==", "!="]), self.json(0));
+        }
+        let [left, right, inner] = [start, "$", "@"].map(|start| self.json_predicate(start, depth - 1));
+        match self.random.random_range(0..4) {
+            0 => format!("{left} && !({right})"),
+            1 => format!("exists({start}{} ? ({inner}))", self.accessors()),
+            _ => format!("{left} {} {right}", self.pick(&["&&", "||"])),
+        }
+    }
+
     fn row(&mut self, id: u32) -> String {
         let owner = self.random.random_range(1..=9);
         let values = [self.tags(), self.nums(), self.doc(3), self.pairs(), self.text(), self.text()];
@@ -119,7 +150,7 @@ impl Generator {
 
     fn test(&mut self) -> String {
         let like = self.pick(&["like", "ilike"]);
-        match self.random.random_range(0..19) {
+        match self.random.random_range(0..26) {
             0 => format!("tags {} {}", self.pick(&["@>", "&&", "=", "<@"]), self.tags()),
             1 => format!("{} {} nums", self.nums(), self.pick(&["@>", "&&", "=", "<@"])),
             2 | 3 => format!("doc @> {}", self.doc(2)),
@@ -135,6 +166,11 @@ impl Generator {
             14 => format!("{} {} title", self.text(), self.pick(&["%", "<%", "<<%"])),
             15 | 16 => format!("to_tsvector('simple', title) @@ '{}'", self.tsquery(2)),
             17 => format!("'{}' @@ to_tsvector('simple', doc)", self.tsquery(1)),
+            18 | 19 => format!("title {} '{}'", self.pick(&["~", "~*"]), self.regex(1)),
+            20 => format!("title similar to '%({}|{})c%'", self.pick(self.pieces), self.pick(self.pieces)),
+            21 | 22 => format!("doc @@ '{} {}'", self.pick(&["lax", "strict"]), self.json_predicate("$", 1)),
+            23 => format!("doc @? '${} ? ({})'", self.accessors(), self.json_predicate("@", 1)),
+            24 => format!("doc -> 'a' {} '{}'", self.pick(&["@@", "@?"]), self.json_predicate("$", 0)),
             _ => format!("owner in (3, {})", self.pick(&["1", "null", "5000000000"])),
         }
     }
@@ -162,7 +198,8 @@ impl Tables {
     fn create(server: &Server, clauses: &str) -> Self {
         let peer = std::env::var("CAIRN_COMPARE_PORT").ok().map(|port| port.parse().expect("a port"));
         // PostgreSQL's case conversion of the last pieces depends on its locale.
-        let pieces = &["ab", "AB", "abc", "c", "1", " ", "-", "%", "é", "É", "ΟΣ", "οσ", "ς", "İ", "i", "\u{307}"];
+        let pieces =
+            &["ab", "AB", "abc", "c", "1", " ", "-", "%", "é", "É", "ΟΣ", "οσ", "ς", "İ", "i", "\u{307}", "S", "ſ"];
         let pieces = &pieces[..if peer.is_some() { 8 } else { pieces.len() }];
         let mut tables = Self {
             indexed: server.connect(),
@@ -373,6 +410,8 @@ fn a_search_resumes_after_reads_from_disk() {
         ("select count(*), sum(id) from t where nums @> '{0,10}'", "500,751500"),
         ("select count(*), min(id) from t where to_tsvector('simple', 'w' || id) @@ 'w2:* | w7'", "1112,2"),
         ("select id from t where nums && '{3100,1600,107}' order by id limit 2", "7;1500"),
+        // A fetch must read beyond the entries that the transaction has deleted.
+        ("begin; delete from t where id <= 2990; select count(*) from t where nums @> '{0}'", "5"),
         ("with gone as (delete from t where nums @> '{1,11}' returning id) select count(*) from gone", "500"),
         ("select count(*) from t where nums && '{11}'", "500"),
     ] {
@@ -380,6 +419,27 @@ fn a_search_resumes_after_reads_from_disk() {
         let mut client = server.connect();
         client.ok("set cairn.executor = short");
         assert_eq!(client.ok(statement).text(), expected, "{statement}");
+    }
+}
+
+#[test]
+fn a_match_that_the_index_proves_does_not_read_the_document() {
+    let server = Server::start(&[]);
+    let (mut reader, mut writer) = (server.connect(), server.connect());
+    for engine in ENGINES {
+        create_items(&mut writer, engine);
+        writer.ok("update item set title = 'international ' || title");
+        // A change that keeps the lexemes conflicts only with a reader of the document.
+        for (columns, query, reads_document) in
+            [("id", "intern & w20", false), ("id + n", "w20 | absent:*", false), ("id", "intern <-> w20", true)]
+        {
+            let search = format!("begin; select {columns} from item where to_tsvector('english', title) @@ '{query}'");
+            assert_eq!(reader.ok(&search).text(), "20");
+            writer.ok("update item set title = title || '!' where id = 20");
+            let failure = reader.run("insert into log values (1); commit").1.map(|failure| failure.is_retryable());
+            assert_eq!(failure, reads_document.then_some(true), "{engine}: {query}");
+            reader.ok("rollback");
+        }
     }
 }
 

@@ -69,7 +69,7 @@ fn indexes_and_settings_report_that_search_is_exact() {
         client.ok(statement);
         let notices: Vec<&str> = client.notices.iter().map(|notice| notice.message.as_str()).collect();
         assert!(
-            matches!(notices[..], [only] if only.ends_with(": vector search is exact")),
+            matches!(notices[..], [only] if only.ends_with(" unless cairn.approximate_search is on")),
             "{statement}: {notices:?}"
         );
     }

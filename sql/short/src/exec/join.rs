@@ -31,6 +31,8 @@ pub(crate) struct NestedLoop {
     /// While there is an outer row, whether it has had a match.
     matched: Option<bool>,
     ahead: Option<Box<ReadAhead>>,
+    /// The consumer's bound, which the first run of the inner side gets. Under a one-time filter, it runs once.
+    bound: Option<u64>,
 }
 
 /// Outer rows that were read early, so that one fetch loads the inner rows of all of them.
@@ -49,6 +51,7 @@ impl NestedLoop {
             plan: plan.clone(),
             matched: None,
             ahead: None,
+            bound: None,
         })
     }
 
@@ -98,6 +101,9 @@ impl Operator for NestedLoop {
                     return Ok(false);
                 }
                 self.inner.rewind();
+                if let Some(rows) = self.bound.take() {
+                    self.inner.set_bound(rows);
+                }
                 self.matched = Some(false);
             }
             match self.inner.next(cx) {
@@ -118,7 +124,11 @@ impl Operator for NestedLoop {
 
     fn rewind(&mut self) {
         self.outer.rewind();
-        (self.matched, self.ahead) = (None, None);
+        (self.matched, self.ahead, self.bound) = (None, None, None);
+    }
+
+    fn set_bound(&mut self, rows: u64) {
+        self.bound = Some(rows);
     }
 }
 

@@ -178,9 +178,8 @@ impl PostingList {
             Entries::Region(own) => {
                 // A look-ahead stops instead of copying the keys.
                 let (scan, keys) = Arc::get_mut(own).ok_or(Stop::Pause)?;
-                return scan.step(shard, txn, Reading::Snapshot, &mut |key| {
+                return scan.step(shard, txn, Reading::Snapshot, &mut |_, key| {
                     *new_bytes += usize::from(keys.insert(RowKey::from_slice(key))) * (size_of::<RowKey>() + key.len());
-                    Ok(())
                 });
             }
         }

@@ -26,8 +26,8 @@ const STEP_ENTRIES: usize = 64;
 /// Consecutive tokens.
 pub(super) type Span = Range<Vec<u8>>;
 
-/// A callback that receives a primary key.
-type KeyFn<'f> = dyn FnMut(&[u8]) -> Result<(), Stop> + 'f;
+/// A callback that receives a token and a primary key.
+type KeyFn<'f> = dyn FnMut(&[u8], &[u8]) + 'f;
 
 /// A set of tokens of one class.
 #[derive(Clone, Debug)]
@@ -178,7 +178,7 @@ impl RegionScan {
         self.resume.is_none()
     }
 
-    /// Seeks once, and calls `found` with the primary keys of some entries. After an error, the next call continues
+    /// Seeks once, and calls `found` for some entries. After an error, the next call continues
     /// behind the last entry that was processed.
     pub(crate) fn step(
         &mut self,
@@ -205,7 +205,7 @@ impl RegionScan {
             let (group, rest) = entry.key.split_at(entry.key.len() - reader.rest().len());
             let (token, key) = split_token(self.class, rest)?;
             match self.region.locate(token) {
-                Location::Inside => found(key)?,
+                Location::Inside => found(token, key),
                 Location::Outside => {}
                 Location::Before(next) => break Some([group, &next[..]].concat()),
                 Location::After => break prefix_end(group),

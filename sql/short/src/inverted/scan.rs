@@ -158,7 +158,7 @@ impl InvertedScan {
         let most = if self.plan.may_stop { BATCH_ENTRIES_MAX } else { PREFETCH_KEYS_MAX };
         let mut keys = postings.peek(cx.exec.shard, cx.exec.txn, most);
         cx.exec.txn.set_view(view);
-        keys.push(self.key.clone());
+        keys.insert(0, self.key.clone());
         fetch_together(task, keys, cx.exec)
     }
 }

@@ -153,7 +153,11 @@ impl NearestScan {
         let exists = match read.map_err(Stop::from) {
             Err(Stop::Fetch(task)) => {
                 let others = queue.iter().take(PREFETCH_ROWS).map(|Reverse((_, other))| other);
-                return Err(fetch_together(task, others.chain([key]).map(|own| own.to_vec()).collect(), cx.exec));
+                return Err(fetch_together(
+                    task,
+                    [key].into_iter().chain(others).map(|own| own.to_vec()).collect(),
+                    cx.exec,
+                ));
             }
             read => read?,
         };

@@ -1,0 +1,80 @@
+//! Approximate vector search, and the growth of its tree under concurrent writers.
+
+use cairn_tests::{Client, ENGINES, Server};
+
+use super::regions::{EXTENSIONS, with_rows_read};
+use crate::check::check;
+
+/// Creates an empty indexed table, and the function `embed`, whose vectors form 40 clusters.
+fn create_items(server: &Server, engine: &str) -> Client {
+    let mut client = server.connect();
+    client.ok(&format!(
+        "{EXTENSIONS}; drop table if exists item; create table item (id int primary key, v vector(8)) using {engine};
+         create index on item using hnsw (v vector_l2_ops); set cairn.approximate_search = on; set hnsw.ef_search = 3;
+         create or replace function embed(i int) returns vector immutable language sql
+         as 'select array(select sin(i % 40 * j * j) + sin(i * j * j * 0.37::float8) / 4
+           from generate_series(1, 8) j)::vector'"
+    ));
+    client
+}
+
+fn insert(first: u32, last: u32) -> String {
+    format!("insert into item select i, embed(i) from generate_series({first}, {last}) i")
+}
+
+/// Returns a query for the rows that are nearest to a vector. Adding to the distance prevents the use of the index.
+fn nearest(filter: &str, id: u32, added: &str) -> String {
+    format!("select id from item where {filter} order by (v <-> (select embed({id}))) {added} limit 10")
+}
+
+#[test]
+fn an_approximate_search_finds_most_rows_and_fills_its_limit_in_order() {
+    let server = Server::start(&[]);
+    for engine in ENGINES {
+        let (mut client, mut writer) = (create_items(&server, engine), server.connect());
+        client.ok(&format!("{}; analyze item", insert(1, 3000)));
+        let mut recalled = 0;
+        for id in 5000..5010 {
+            let (found, read) = with_rows_read(&mut client, &nearest("true", id, ""));
+            assert!((10..100).contains(&read), "{read} rows");
+            let exact = client.ok(&nearest("true", id, "+ 0")).text();
+            recalled += found.split(';').filter(|own| exact.split(';').any(|other| other == *own)).count();
+        }
+        assert!(recalled >= 95, "{recalled} of 100");
+        // Exactly ten rows pass this filter.
+        let [found, exact] = ["", "+ 0"].map(|added| client.ok(&nearest("id % 299 < 1", 7, added)).text());
+        assert_eq!(found, exact);
+
+        // Only an exact search reads distant partitions.
+        for (id, setting, factor, conflicts) in
+            [(4000, "on", -1, false), (4001, "off", -1, true), (4002, "on", 1, true)]
+        {
+            client.ok(&format!("begin; set local cairn.approximate_search = {setting}; {}", nearest("true", 7, "")));
+            writer.ok(&format!("insert into item values ({id}, embed(7) * array_fill({factor}, '{{8}}')::vector)"));
+            let failure = client.run(&format!("insert into item values (-{id}); commit")).1;
+            assert_eq!(failure.map(|failure| failure.is_retryable()), conflicts.then_some(true), "{engine}: {id}");
+            client.ok("rollback");
+        }
+    }
+}
+
+#[test]
+fn writers_neither_wait_for_a_split_nor_lose_entries() {
+    let server = Server::start(&[]);
+    for engine in ENGINES {
+        let (mut first, mut second) = (create_items(&server, engine), server.connect());
+        first.ok(&insert(1, 100));
+        first.ok(&format!("begin; savepoint s; {}; rollback to s; commit", insert(101, 600)));
+        second.ok(&format!("begin; {}", insert(1001, 1500)));
+        first.ok(&format!("begin; {}; delete from item where id <= 50", insert(101, 600)));
+        second.ok("commit");
+        // This row lies below a split that the snapshot does not include.
+        first.ok(&format!("{}; commit", insert(601, 601)));
+        check(&server, &[], 0);
+        first.ok("update item set v = embed(id + 7000) where id % 3 = 0; delete from item where id % 5 = 0");
+        check(&server, &[], 0);
+        first.ok("set hnsw.ef_search = 100");
+        let [found, exact] = ["", "+ 0"].map(|added| first.ok(&nearest("true", 601, added)).text());
+        assert_eq!(found, exact);
+    }
+}
