@@ -8,6 +8,9 @@ help::
 	@echo "  bench-micro [BENCH=tree]      run the criterion benchmarks: $(MICRO_BENCHES)"
 	@echo "  bench-pgbench, bench-tpcc     compare transactions with PostgreSQL"
 	@echo "  bench-app                     compare a web shop's statements with PostgreSQL"
+	@echo "  bench-forum, bench-parcels    compare applications with skewed data with PostgreSQL"
+	@echo "  bench-sysbench, bench-cold    run sysbench; the same on ten times more data than the cache holds"
+	@echo "  bench-vectors                 compare approximate vector search with pgvector"
 	@echo "  bench-everyday                compare everyday analytical queries with PostgreSQL and DuckDB"
 	@echo "  bench-tpch, bench-tpcds       compare analytical queries with PostgreSQL and DuckDB; also bench-clickbench"
 	@echo "  bench-baked                   compare the size of a baked TPC-H database with DuckDB's file"
@@ -61,8 +64,12 @@ bench-log: bench-build
 bench-tpcc: bench-build
 	CAIRN_BIN=$(CAIRN) $(SUITE) tpcc $(OPTIONS)
 
-bench-app: bench-build
-	CAIRN_BIN=$(CAIRN) $(SUITE) app $(OPTIONS)
+bench-app bench-forum bench-parcels bench-sysbench bench-vectors: bench-%: bench-build
+	CAIRN_BIN=$(CAIRN) $(SUITE) $* $(OPTIONS)
+
+# sysbench's 400,000 rows have 80 MB.
+bench-cold: bench-build
+	CAIRN_BIN=$(CAIRN) $(SUITE) sysbench --subjects vinyl:8,postgres:8 --distribution uniform $(OPTIONS)
 
 bench-everyday: bench-build
 	CAIRN_BIN=$(CAIRN) $(SUITE) everyday $(OPTIONS)
@@ -118,3 +125,4 @@ bench-pgbench: bench-build
 .PHONY: help bench-tools bench-build bench-micro bench-engines bench-engine bench-keyvalue bench-library bench-log
 .PHONY: bench-tpcc bench-app bench-everyday bench-tpch bench-baked bench-tpcds bench-clickbench bench-recovery
 .PHONY: bench-quick bench-full bench-peers bench-index bench-pgbench
+.PHONY: bench-forum bench-parcels bench-sysbench bench-cold bench-vectors

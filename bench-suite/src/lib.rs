@@ -66,9 +66,12 @@ pub mod server;
 pub mod session;
 pub mod stats;
 pub mod steal;
+pub mod sysbench;
 pub mod tpcc;
 #[cfg(feature = "clients")]
 pub mod tpcds;
 pub mod tpch;
+#[cfg(feature = "clients")]
+pub mod vectors;
 
 pub use error::BenchError;

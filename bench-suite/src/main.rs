@@ -13,7 +13,7 @@ use cairn_bench_suite::run::Run;
 use cairn_bench_suite::session::{Common, counted, measured};
 use cairn_bench_suite::{
     BenchError, app, beside, clickbench, compare, engine, everyday, log, pgbench, queries, recovery, report, scenario,
-    tpcc, tpcds, tpch,
+    sysbench, tpcc, tpcds, tpch, vectors,
 };
 use cairn_engine_testkit::allocator::Counting;
 use clap::{Parser, Subcommand};
@@ -51,6 +51,34 @@ enum Command {
     App {
         #[command(flatten)]
         options: app::Options,
+        #[command(flatten)]
+        common: Common,
+    },
+    /// Loads, queries and migrates a forum with skewed data, and compares the results with PostgreSQL's.
+    Forum {
+        #[command(flatten)]
+        options: app::Options,
+        #[command(flatten)]
+        common: Common,
+    },
+    /// Does the same for a parcel service with correlated columns.
+    Parcels {
+        #[command(flatten)]
+        options: app::Options,
+        #[command(flatten)]
+        common: Common,
+    },
+    /// Runs sysbench's OLTP scripts.
+    Sysbench {
+        #[command(flatten)]
+        options: sysbench::Options,
+        #[command(flatten)]
+        common: Common,
+    },
+    /// Compares approximate vector search with pgvector's, at equal recall.
+    Vectors {
+        #[command(flatten)]
+        options: vectors::Options,
         #[command(flatten)]
         common: Common,
     },
@@ -192,6 +220,18 @@ fn run(command: Command) -> Result<(), BenchError> {
                 app::measure(&options, hook, run, directory)
             })
         }
+        Command::Forum { options, common } => run_script("forum", app::script::FORUM, &options, &common),
+        Command::Parcels { options, common } => run_script("parcels", app::script::PARCELS, &options, &common),
+        Command::Sysbench { options, common } => {
+            measured("sysbench", 0, &format!("{options:?}"), &common, |run, hook, directory| {
+                sysbench::measure(&options, hook, run, directory)
+            })
+        }
+        Command::Vectors { options, common } => {
+            measured("vectors", options.seed, &format!("{options:?}"), &common, |run, hook, directory| {
+                vectors::measure(&options, hook, run, directory)
+            })
+        }
         Command::Everyday { options, common } => {
             let recorded = format!("{options:?}");
             measured("everyday", 0, &recorded, &common, |run, hook, directory| {
@@ -265,4 +305,10 @@ fn run(command: Command) -> Result<(), BenchError> {
             Ok(())
         }
     }
+}
+
+fn run_script(name: &str, script: &str, options: &app::Options, common: &Common) -> Result<(), BenchError> {
+    measured(name, options.seed, &format!("{options:?}"), common, |run, hook, directory| {
+        app::script::measure(script, options, hook, run, directory)
+    })
 }

@@ -158,8 +158,17 @@ pub fn thread_cpu_since(process: u32, before: &BTreeMap<u32, Duration>) -> Vec<D
 
 /// Returns the peak resident memory of a running process in bytes.
 pub fn peak_memory_bytes(process: u32) -> Option<u64> {
+    status_bytes(process, "VmHWM:")
+}
+
+/// Returns the resident memory of a running process in bytes.
+pub fn resident_memory_bytes(process: u32) -> Option<u64> {
+    status_bytes(process, "VmRSS:")
+}
+
+fn status_bytes(process: u32, label: &str) -> Option<u64> {
     let text = std::fs::read_to_string(format!("/proc/{process}/status")).ok()?;
-    let line = text.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
+    let line = text.lines().find_map(|line| line.strip_prefix(label))?;
     line.split_whitespace().next()?.parse::<u64>().ok().map(|kib| kib * 1024)
 }
 

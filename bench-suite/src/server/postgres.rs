@@ -1,4 +1,4 @@
-//! PostgreSQL from its Debian package, with a temporary data directory.
+//! PostgreSQL from its Debian package or the directory `PG_BIN`, with a temporary data directory.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, chown};
@@ -46,6 +46,13 @@ impl Postgres {
         Self::open(directory)
     }
 
+    /// Like [`Self::start`], with additional settings.
+    pub(super) fn start_with(directory: &Path, settings: &[(&str, &str)]) -> Result<Self, BenchError> {
+        Self::create(directory)?;
+        append(directory, settings)?;
+        Self::open(directory)
+    }
+
     /// Runs `initdb` in `directory`.
     ///
     /// # Errors
@@ -58,7 +65,7 @@ impl Postgres {
         let mut initdb = user.command(&programs()?.join("initdb"));
         initdb.args(["-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C.UTF-8", "-D"]).arg(&data);
         output(&mut initdb)?;
-        append(&data.join("postgresql.conf"))
+        append(directory, SETTINGS)
     }
 
     /// Starts the server on the data directory that [`Self::create`] made in `directory`.
@@ -160,8 +167,11 @@ impl Drop for Postgres {
     }
 }
 
-/// Returns the directory of PostgreSQL's programs: the first Debian installation by name, or else one on `PATH`.
+/// Returns the directory of PostgreSQL's programs: `PG_BIN`, the first Debian installation by name, or one on `PATH`.
 fn programs() -> Result<PathBuf, BenchError> {
+    if let Some(chosen) = std::env::var_os("PG_BIN") {
+        return Ok(chosen.into());
+    }
     let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let debian = versions.map(|entry| entry.path().join("bin")).filter(|path| path.join("initdb").is_file()).min();
     let path = std::env::var_os("PATH").unwrap_or_default();
@@ -179,10 +189,11 @@ pub(super) fn client(program: &str) -> PathBuf {
     }
 }
 
-fn append(file: &Path) -> Result<(), BenchError> {
+fn append(directory: &Path, settings: &[(&str, &str)]) -> Result<(), BenchError> {
+    let file = &directory.join("data/postgresql.conf");
     let mut text = fs::read_to_string(file).map_err(BenchError::io("read", file))?;
     text.push('\n');
-    for (name, value) in SETTINGS {
+    for (name, value) in settings {
         text += &format!("{name} = {value}\n");
     }
     fs::write(file, text).map_err(BenchError::io("write", file))

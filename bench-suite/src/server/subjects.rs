@@ -54,21 +54,22 @@ pub fn start(names: &[String], run: &mut Run, directory: &Path) -> Result<Vec<Su
     for name in names {
         let level = LEVELS.iter().find(|(suffix, _)| name.ends_with(suffix));
         let base = level.map_or(name.as_str(), |(suffix, _)| name.trim_end_matches(suffix));
+        let system = base.split_once(':').map_or(base, |(system, _)| system);
         let known = servers.iter().find(|(known, _)| *known == base).map(|(_, server)| server.clone());
         let shared = known.is_some();
         let server = match known.map_or_else(|| start_one(base, directory), Ok) {
             Ok(server) => server,
-            Err(BenchError::Missing(what)) if base == POSTGRES => {
+            Err(BenchError::Missing(what)) if system == POSTGRES => {
                 run.notes.push(format!("{name} was skipped: {what} is not installed"));
                 continue;
             }
             Err(error) => return Err(error),
         };
         servers.push((base, server.clone()));
-        let peer = base == POSTGRES;
+        let peer = system == POSTGRES;
         let shown = if peer { name.clone() } else { format!("{OURS}{name}") };
         run.subjects.push(run::Subject { name: shown.clone(), version: server.version(), peer });
-        let engine = (!peer).then(|| base.to_owned());
+        let engine = (!peer).then(|| system.to_owned());
         subjects.push(Subject {
             name: shown,
             server,
@@ -100,6 +101,9 @@ pub fn pause_others(measured: &Subject, subjects: &[Subject]) -> Result<PauseGua
 fn start_one(name: &str, directory: &Path) -> Result<Rc<dyn SqlServer>, BenchError> {
     let place = directory.join(name);
     std::fs::create_dir_all(&place).map_err(BenchError::io("create", &place))?;
+    if let Some((system, mebibytes)) = name.split_once(':') {
+        return start_with_cache(system, mebibytes, &place);
+    }
     Ok(match (name, name.split_once('/')) {
         (POSTGRES, _) => Rc::new(Postgres::start(&place)?),
         (_, Some((engine, clusters))) => {
@@ -107,6 +111,16 @@ fn start_one(name: &str, directory: &Path) -> Result<Rc<dyn SqlServer>, BenchErr
             Rc::new(Sharded::start(&place, engine, clusters)?)
         }
         (engine, None) => Rc::new(Cairn::start(&place, engine)?),
+    })
+}
+
+/// Starts the server of `vinyl:32` or `postgres:32`, whose cache has that many MiB.
+fn start_with_cache(system: &str, mebibytes: &str, place: &Path) -> Result<Rc<dyn SqlServer>, BenchError> {
+    let size: u32 = mebibytes.parse().map_err(|_| BenchError::parse("a cache size in MiB", mebibytes))?;
+    Ok(match system {
+        POSTGRES => Rc::new(Postgres::start_with(place, &[("shared_buffers", &format!("{size}MB"))])?),
+        "vinyl" => Rc::new(Cairn::start_with(place, system, &[&format!("instance.vinyl.cache={size}M")])?),
+        _ => return Err(BenchError::parse("a system with a cache (vinyl or postgres)", system)),
     })
 }
 

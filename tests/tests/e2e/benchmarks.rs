@@ -1,4 +1,4 @@
-//! The `app`, `everyday` and `scale` benchmarks of bench-suite work at a tiny scale. Times are not checked.
+//! The application, query and sharding benchmarks of bench-suite work at a tiny scale. Times are not checked.
 
 use std::path::Path;
 
@@ -21,18 +21,33 @@ fn samples(run: &Run, metric: &str) -> Vec<f64> {
     run.series.iter().filter(|series| series.metric.name == metric).flat_map(|series| series.samples.clone()).collect()
 }
 
-#[test]
-fn app_compares_the_engines() {
-    let options = app::Options {
+fn app_options(statements: &[&str]) -> app::Options {
+    app::Options {
         scale: 0.001,
-        statements: vec!["five tables".to_owned(), "take a job".to_owned()],
+        statements: statements.iter().map(ToString::to_string).collect(),
         subjects: vec!["memtx".to_owned(), "vinyl".to_owned()],
         rounds: 1,
         executions: 2,
         millis: 100,
         seconds: 60,
         seed: 1,
-    };
+    }
+}
+
+#[test]
+fn the_engines_agree_on_the_skewed_applications() {
+    for script in [app::script::FORUM, app::script::PARCELS] {
+        let run =
+            measured(|hook, run, directory| app::script::measure(script, &app_options(&[]), hook, run, directory));
+        let steps = script.lines().filter(|line| line.starts_with("-- ") && !["-- setup", "-- memory"].contains(line));
+        assert_eq!(samples(&run, "wrong answers"), vec![0.0; 2 * steps.count()]);
+        assert_eq!(samples(&run, "MiB").len(), 2);
+    }
+}
+
+#[test]
+fn app_compares_the_engines() {
+    let options = app_options(&["five tables", "take a job"]);
     let run = measured(|hook, run, directory| app::measure(&options, hook, run, directory));
     assert_eq!((samples(&run, "ms").len(), samples(&run, "wrong answers")), (6, vec![0.0; 6]));
 }
