@@ -63,6 +63,27 @@ pub trait Engine: Send + Sync + fmt::Debug {
     /// `Ok(false)` (the key is missing or deleted) and on an error, `out` is unchanged.
     fn get(&self, space: SpaceId, key: &[u8], at: Timestamp, out: &mut Vec<u8>) -> Result<bool, EngineError>;
 
+    /// Like [`Self::get`], for a row that is read only once. An engine should not add it to a cache.
+    fn get_uncached(&self, space: SpaceId, key: &[u8], at: Timestamp, out: &mut Vec<u8>) -> Result<bool, EngineError> {
+        self.get(space, key, at, out)
+    }
+
+    /// Like a forward [`Self::scan`], for rows that are read only once. An engine should not add them to a cache.
+    fn scan_uncached<'a>(
+        &'a self,
+        space: SpaceId,
+        range: KeyRange<'_>,
+        at: Timestamp,
+    ) -> Result<Box<dyn Cursor + 'a>, EngineError> {
+        self.scan(space, range, at, Direction::Forward)
+    }
+
+    /// Reads several keys to bring their rows into memory, and returns how many exist. An engine can override this to
+    /// read them together.
+    fn load_keys(&self, space: SpaceId, keys: &[Vec<u8>], at: Timestamp) -> Result<usize, EngineError> {
+        keys.iter().map(|key| self.get(space, key, at, &mut Vec::new()).map(usize::from)).sum()
+    }
+
     /// Opens a cursor over the rows of `range` visible at `at`, in ascending or descending key order.
     fn scan<'a>(
         &'a self,
@@ -87,6 +108,12 @@ pub trait Engine: Send + Sync + fmt::Debug {
 
     /// Returns the counters of one space or of the whole engine. May read from the disk, so it must not run on a core.
     fn stats(&self, space: Option<SpaceId>) -> EngineStats;
+
+    /// Divides the memory of the engine into named parts, in bytes, for the view `cairn_memory`. Like [`Self::stats`],
+    /// it must not run on a core.
+    fn memory_usage(&self) -> Vec<(&'static str, u64)> {
+        vec![("data", self.stats(None).memory_bytes)]
+    }
 
     /// Lists the spaces with their settings, for copying the engine to another instance. `None` means that the engine
     /// cannot list them, so backups and Raft snapshots fail while it has a table.

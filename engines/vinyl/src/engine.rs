@@ -152,6 +152,20 @@ impl Applying<'_> {
     }
 }
 
+/// Estimates the size of the RocksDB write for these batches, from above.
+fn write_bytes(batches: &[(&[Op<'_>], Stamp)]) -> usize {
+    /// The tag, lengths, space number and timestamp of an entry.
+    const FRAMING_BYTES: usize = 24;
+    /// The header, and the record of the last applied batch.
+    const FIXED_BYTES: usize = 64;
+    let length = |op: &Op<'_>| match op {
+        Op::Put { key, value, .. } => FRAMING_BYTES + key.len() + value.len(),
+        Op::Delete { key, .. } => FRAMING_BYTES + key.len(),
+        Op::CreateSpace { .. } | Op::DropSpace { .. } => 0,
+    };
+    FIXED_BYTES + batches.iter().flat_map(|(ops, _)| ops.iter()).map(length).sum::<usize>()
+}
+
 impl Engine for Vinyl {
     fn validate(&self, options: &SpaceOptions) -> Result<(), EngineError> {
         match options.settings.first() {
@@ -167,9 +181,10 @@ impl Engine for Vinyl {
     }
 
     fn apply_group(&self, batches: &[(&[Op<'_>], Stamp)]) -> Result<(), EngineError> {
-        let writing = self.store.write();
+        let mut writing = self.store.write();
         let batches = &batches[batches.partition_point(|(_, stamp)| stamp.index <= writing.applied().index)..];
         let Some(&(_, stamp)) = batches.last() else { return Ok(()) };
+        writing.reserve(write_bytes(batches));
         let garbage = Garbage::of(stamp.index, self.look_one_in);
         self.store.fronts.begin();
         let mut batch = Applying { store: &self.store, writing, garbage, at: stamp.at, stored: Vec::new() };
@@ -188,6 +203,23 @@ impl Engine for Vinyl {
 
     fn get(&self, space: SpaceId, key: &[u8], at: Timestamp, out: &mut Vec<u8>) -> Result<bool, EngineError> {
         reads::get(&self.store, space, key, at, Depth::Disk, out)
+    }
+
+    fn get_uncached(&self, space: SpaceId, key: &[u8], at: Timestamp, out: &mut Vec<u8>) -> Result<bool, EngineError> {
+        reads::get(&self.store, space, key, at, Depth::Uncached, out)
+    }
+
+    fn scan_uncached<'a>(
+        &'a self,
+        space: SpaceId,
+        range: KeyRange<'_>,
+        at: Timestamp,
+    ) -> Result<Box<dyn Cursor + 'a>, EngineError> {
+        cursor::open(&self.store, space, range, at, Direction::Forward, Depth::Uncached)
+    }
+
+    fn load_keys(&self, space: SpaceId, keys: &[Vec<u8>], at: Timestamp) -> Result<usize, EngineError> {
+        reads::load_keys(&self.store, space, keys, at)
     }
 
     fn scan<'a>(

@@ -15,12 +15,15 @@ pub(crate) enum Depth {
     Memory,
     /// All tiers, including the disk.
     Disk,
+    /// All tiers, without adding blocks to the cache.
+    Uncached,
 }
 
 impl Depth {
     pub(crate) fn options(self, at: Timestamp) -> ReadOptions {
         let mut options = ReadOptions::default();
         options.set_timestamp(at.0.to_le_bytes());
+        options.fill_cache(self != Depth::Uncached);
         if self == Depth::Memory {
             options.set_read_tier(ReadTier::BlockCache);
         }
@@ -31,7 +34,7 @@ impl Depth {
     pub(crate) fn explain(self, context: &str, error: rocksdb::Error) -> EngineError {
         match self {
             Depth::Memory => resident(context, error),
-            Depth::Disk => library(context, error),
+            Depth::Disk | Depth::Uncached => library(context, error),
         }
     }
 }
@@ -42,6 +45,7 @@ struct Kit {
     stored: Vec<u8>,
     memory: ReadOptions,
     disk: ReadOptions,
+    uncached: ReadOptions,
 }
 
 thread_local! {
@@ -49,6 +53,7 @@ thread_local! {
         stored: Vec::new(),
         memory: Depth::Memory.options(Timestamp::ZERO),
         disk: Depth::Disk.options(Timestamp::ZERO),
+        uncached: Depth::Uncached.options(Timestamp::ZERO),
     });
 }
 
@@ -62,9 +67,13 @@ pub(crate) fn get(
     out: &mut Vec<u8>,
 ) -> Result<bool, EngineError> {
     let number = store.catalog().find(space)?;
-    let found = KIT.with_borrow_mut(|Kit { stored, memory, disk }| {
+    let found = KIT.with_borrow_mut(|Kit { stored, memory, disk, uncached }| {
         number.store(key, stored);
-        let options = if depth == Depth::Memory { memory } else { disk };
+        let options = match depth {
+            Depth::Memory => memory,
+            Depth::Disk => disk,
+            Depth::Uncached => uncached,
+        };
         options.set_timestamp(store.readable(at).0.to_le_bytes());
         store.db.get_pinned_opt(&stored, options)
     });
@@ -78,6 +87,26 @@ pub(crate) fn get(
     }
 }
 
+/// The number of keys of one `MultiGet`, which returns copies of all their rows. RocksDB's own batches have this size.
+const MULTI_GET_KEYS: usize = 32;
+
+/// Implements [`cairn_engine_api::Engine::load_keys`]. In key order, rows share the reads of their files and blocks.
+pub(crate) fn load_keys(store: &Store, space: SpaceId, keys: &[Vec<u8>], at: Timestamp) -> Result<usize, EngineError> {
+    let number = store.catalog().find(space)?;
+    let mut stored = vec![Vec::new(); keys.len()];
+    for (key, stored) in keys.iter().zip(&mut stored) {
+        number.store(key, stored);
+    }
+    stored.sort_unstable();
+    let mut rows = 0;
+    for keys in stored.chunks(MULTI_GET_KEYS) {
+        for row in store.db.multi_get_opt(keys, &Depth::Disk.options(store.readable(at))) {
+            rows += usize::from(row.map_err(|error| library("read a row from vinyl", error))?.is_some());
+        }
+    }
+    Ok(rows)
+}
+
 /// Returns whether this stored key may have a version at `at`, using only data in memory.
 pub(crate) fn may_hold(store: &Store, stored: &[u8], at: Timestamp) -> bool {
     KIT.with_borrow_mut(|Kit { memory, .. }| {
@@ -89,8 +118,8 @@ pub(crate) fn may_hold(store: &Store, stored: &[u8], at: Timestamp) -> bool {
 
 /// Returns the length of a stored key's row at `at`, or 0 if it has none or cannot be read.
 pub(crate) fn row_length(store: &Store, stored: &[u8], at: Timestamp) -> usize {
-    KIT.with_borrow_mut(|Kit { disk, .. }| {
-        disk.set_timestamp(store.readable(at).0.to_le_bytes());
-        store.db.get_pinned_opt(stored, disk).ok().flatten().map_or(0, |row| row.len())
+    KIT.with_borrow_mut(|Kit { uncached, .. }| {
+        uncached.set_timestamp(store.readable(at).0.to_le_bytes());
+        store.db.get_pinned_opt(stored, uncached).ok().flatten().map_or(0, |row| row.len())
     })
 }

@@ -195,6 +195,12 @@ impl Writing<'_> {
         self.catalog.get_or_insert_with(|| self.store.catalog().clone())
     }
 
+    /// Allocates the batch, which must still be empty, so that it need not grow by copying.
+    pub(crate) fn reserve(&mut self, bytes: usize) {
+        debug_assert!(self.batch.is_empty());
+        self.batch = WriteBatch::with_capacity_bytes(bytes);
+    }
+
     pub(crate) fn put(&mut self, stored: &[u8], at: Timestamp, value: &[u8]) {
         self.batch.put_cf_with_ts(self.store.family(), stored, at.0.to_le_bytes(), value);
     }
