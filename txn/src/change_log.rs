@@ -139,11 +139,12 @@ impl ChangeBuffer {
             self.tail.clear();
             self.tail.shrink_to(16 * KIB);
             self.spill_space = None;
+            self.described.clear();
         } else {
             let kept = self.tail.len().checked_sub(self.len - len).expect("no rollback ends within spilled entries");
             self.tail.truncate(kept);
+            self.described.retain(|_, (_, offset)| *offset < len);
         }
-        self.described.retain(|_, (_, offset)| *offset < len);
         self.len = len;
     }
 
@@ -171,7 +172,7 @@ impl ChangeBuffer {
         let summary = Summary { bytes: self.len as u64, spill_space: self.spill_space };
         let (first, rest) = self.parts();
         record.begin_stamped_keys();
-        record.put(CHANGE_LOG, &key(0), &[&summary.encode()[..], first].concat());
+        record.put_with_header(CHANGE_LOG, &key(0), &summary.encode(), first);
         for (part, bytes) in (1..).zip(rest) {
             record.put(CHANGE_LOG, &key(part), bytes);
         }

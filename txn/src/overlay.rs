@@ -170,16 +170,20 @@ impl Overlay {
     fn push(&mut self, space: SpaceId, key: &[u8], version: Version) {
         self.versions += 1;
         let keys = &mut self.spaces.entry(space).or_default().keys;
-        match keys.get_mut(key) {
-            Some(chain) => chain.push(version),
-            None => {
-                keys.insert(KeyBuf::from_slice(key), SmallVec::from_iter([version]));
-            }
-        }
+        keys.entry(KeyBuf::from_slice(key)).or_default().push(version);
     }
 
     fn pop(&mut self, space: SpaceId, key: &[u8], index: LogIndex) {
         let Some(versions) = self.spaces.get_mut(&space) else { return };
+        // Keys that ascend with time, like those of the change log, leave from the front.
+        if let Some(first) = versions.keys.first_entry()
+            && matches!(first.get().as_slice(), [only] if only.record.index == index)
+            && first.key().as_slice() == key
+        {
+            first.remove();
+            self.versions -= 1;
+            return;
+        }
         let Some(chain) = versions.keys.get_mut(key) else { return };
         let before = chain.len();
         chain.retain(|version| version.record.index != index);

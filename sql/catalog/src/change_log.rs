@@ -93,6 +93,44 @@ pub struct RowChange<'a> {
     pub new: Option<Bytes<'a>>,
 }
 
+impl RowChange<'_> {
+    /// Replaces the contents of `out` with what [`Entry::encode`] gives for this change, without `serde`.
+    #[doc(hidden)]
+    #[inline]
+    pub fn encode_entry(&self, out: &mut Vec<u8>) {
+        const ROW_VARIANT: u8 = 2;
+        out.clear();
+        out.extend_from_slice(&[0, 0, 0, 0, ROW_VARIANT]);
+        push_varint(out, self.table as usize);
+        out.push(self.action as u8);
+        push_bytes(out, self.verdicts);
+        for row in [self.old, self.new] {
+            out.push(u8::from(row.is_some()));
+            if let Some(row) = row {
+                push_bytes(out, row);
+            }
+        }
+        let length = (out.len() - 4) as u32;
+        out[..4].copy_from_slice(&length.to_le_bytes());
+        debug_assert!(*out == Entry::Row(*self).encode(Vec::new()));
+    }
+}
+
+#[inline]
+fn push_varint(out: &mut Vec<u8>, mut number: usize) {
+    while number >= 0x80 {
+        out.push(number as u8 | 0x80);
+        number >>= 7;
+    }
+    out.push(number as u8);
+}
+
+#[inline]
+fn push_bytes(out: &mut Vec<u8>, Bytes(bytes): Bytes<'_>) {
+    push_varint(out, bytes.len());
+    out.extend_from_slice(bytes);
+}
+
 /// A message for the consumers of a database.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Message<'a> {
@@ -297,7 +335,7 @@ fn type_names(catalog: &Catalog, column: &Column) -> TypeNames {
 /// Appends what must precede a change: [`Entry::Begin`] before the first, and [`Entry::Order`] if it is needed.
 pub fn begin_change<'a>(shard: &Shard, txn: &mut Txn, begin: impl FnOnce() -> Begin<'a>) -> Result<(), TxnError> {
     if !ChangeCapture::has_changes(txn) {
-        ChangeCapture::append(shard, txn, &Entry::Begin(begin()).encode(Vec::new()))?;
+        ChangeCapture::append(shard, txn, &Entry::Begin(begin()).encode(Vec::with_capacity(64)))?;
     }
     match ChangeCapture::next_order(shard) {
         Some(order) => ChangeCapture::append(shard, txn, &Entry::Order(order).encode(Vec::with_capacity(16))),

@@ -93,13 +93,18 @@ impl CapturedTable {
     }
 
     /// Converts a row to the layout of the change log. Returns `None` if it can be stored unchanged.
+    #[inline]
     fn convert(
         &self,
         row: Option<&[u8]>,
         only_key: bool,
         context: &EvalContext<'_>,
     ) -> Result<Option<Vec<u8>>, SqlError> {
-        let Some(row) = row.filter(|_| only_key || !self.has_plain_rows) else { return Ok(None) };
+        row.filter(|_| only_key || !self.has_plain_rows).map(|row| self.rebuild(row, only_key, context)).transpose()
+    }
+
+    #[inline(never)]
+    fn rebuild(&self, row: &[u8], only_key: bool, context: &EvalContext<'_>) -> Result<Vec<u8>, SqlError> {
         let description = &self.rules.description;
         let (mut values, mut bytes) = (vec![Datum::Null; description.stored_types.len()], Vec::new());
         let parts = self.table.layout.parts(row)?;
@@ -117,7 +122,7 @@ impl CapturedTable {
             }
         }
         self.layout.encode(&values, &mut bytes)?;
-        Ok(Some(bytes))
+        Ok(bytes)
     }
 
     /// Returns whether consumers need the old row to find the one to change.
@@ -217,15 +222,18 @@ impl Capture<'_> {
         if !captured.is_in(scope) {
             return Ok(());
         }
-        let verdicts = captured.filters.iter().map(|filter| captured.verdict(filter, [old, new], self.context));
-        let verdicts = verdicts.collect::<Result<Vec<u8>, _>>()?;
+        let mut verdicts = Vec::new();
+        for filter in &captured.filters {
+            verdicts.push(captured.verdict(filter, [old, new], self.context)?);
+        }
         let old = old.filter(|old| captured.needs_old_row(old, new));
         let converted_old = captured.convert(old, !captured.has_full_identity, self.context)?;
         let converted_new = captured.convert(new, false, self.context)?;
         let (old, new) = (converted_old.as_deref().or(old).map(Bytes), converted_new.as_deref().or(new).map(Bytes));
         let change =
             RowChange { table: captured.rules.description.relation.oid, action, verdicts: Bytes(&verdicts), old, new };
-        let entry = Entry::Row(change).encode(std::mem::take(&mut cache.buffer));
+        let mut entry = std::mem::take(&mut cache.buffer);
+        change.encode_entry(&mut entry);
         self.describe(captured)?;
         ChangeCapture::append(self.shard, self.txn, &entry)?;
         if entry.capacity() <= KEEP_BYTES {

@@ -76,6 +76,19 @@ impl RecordWriter {
         self.advance(end);
     }
 
+    /// Like [`Self::put`], for a value that consists of `header` and `body`.
+    pub(crate) fn put_with_header(&mut self, space: SpaceId, key: &[u8], header: &[u8], body: &[u8]) {
+        let mut out = self.cursor();
+        out.prefix(TAG_PUT, space);
+        out.varint(key.len());
+        out.varint(header.len() + body.len());
+        out.bytes(key);
+        out.bytes(header);
+        out.bytes(body);
+        let end = out.at;
+        self.advance(end);
+    }
+
     pub(crate) fn delete(&mut self, space: SpaceId, key: &[u8]) {
         let mut out = self.cursor();
         out.prefix(TAG_DELETE, space);

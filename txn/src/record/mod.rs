@@ -54,11 +54,22 @@ pub fn apply(engine: &dyn Engine, code: EngineCode, record: &[u8], stamp: Stamp)
     if ops.is_empty() { Ok(()) } else { Ok(engine.apply(&ops, stamp)?) }
 }
 
-/// Like [`apply`], for several records in log order that all have operations for `engine`.
+/// Like [`apply`], for several records in log order for which [`only_appends_changes`] holds.
 #[doc(hidden)]
 pub fn apply_group(engine: &dyn Engine, code: EngineCode, records: &[(Arc<[u8]>, Stamp)]) -> Result<(), ApplyError> {
-    let ops = records.iter().map(|(record, _)| engine_ops(record, code)).collect::<Result<Vec<_>, _>>()?;
-    let batches: Vec<_> = ops.iter().zip(records).map(|(ops, (_, stamp))| (ops.as_slice(), *stamp)).collect();
+    let (mut appends, mut ranges) = (Vec::with_capacity(records.len()), Vec::with_capacity(records.len()));
+    for (record, stamp) in records {
+        debug_assert!(only_appends_changes(record, code));
+        let (start, mut next) = (appends.len(), stamped_keys_offset(record));
+        while next.is_some()
+            && let (op @ Op::Put { space: CHANGE_LOG, .. }, after) = Ops::op_and_next(record, next)
+        {
+            appends.push(op);
+            next = after;
+        }
+        ranges.push((start..appends.len(), *stamp));
+    }
+    let batches: Vec<_> = ranges.into_iter().map(|(range, stamp)| (&appends[range], stamp)).collect();
     Ok(engine.apply_group(&batches)?)
 }
 
@@ -78,7 +89,9 @@ fn engine_ops(record: &[u8], code: EngineCode) -> Result<Vec<Op<'_>>, RecordErro
 #[doc(hidden)]
 pub fn only_appends_changes(record: &[u8], code: EngineCode) -> bool {
     let is_append = |op: &Op<'_>| matches!(op, Op::Put { space: CHANGE_LOG, .. });
-    stamped_keys_offset(record).is_some() && ops(record).all(|(_, op)| op.space().engine() != code || is_append(&op))
+    code == CHANGE_LOG.engine()
+        && stamped_keys_offset(record).is_some()
+        && ops(record).all(|(_, op)| op.space().engine() != code || is_append(&op))
 }
 
 /// Encodes operations as a record, in the given order. Used to copy an engine's rows to another instance or a backup.

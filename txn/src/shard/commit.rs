@@ -12,7 +12,7 @@ use super::large::Encoded;
 use super::{Shard, bulk_load};
 use crate::error::TxnError;
 use crate::ports::CommitLogError;
-use crate::record::{Record, RecordWriter};
+use crate::record::{Record, RecordWriter, stamped_keys_offset};
 use crate::run::{Contents, Run};
 use crate::snapshots::Snapshot;
 use crate::subscription::ChangeSubscription;
@@ -162,9 +162,13 @@ impl Shard {
         } else {
             self.enqueue(&record);
             self.store.window.open(at, observed);
-            for (_, op) in record.ops() {
+            // Transactions only scan the change log, without validation, so they need neither window nor filter.
+            let change_row = stamped_keys_offset(&record.bytes);
+            for (offset, op) in record.ops() {
                 self.store.overlay.add(&record, &op);
-                self.store.window.add(&op);
+                if Some(offset) != change_row {
+                    self.store.window.add(&op);
+                }
             }
         }
         self.append(record);
