@@ -5,6 +5,9 @@
 //!   one round:  probe all sources | choose a time above their commits | copy each up to it | move the anchor there
 //! ```
 //! Readers stop at the anchor. A source that does not answer therefore pauses all slots, and is never skipped.
+//!
+//! An in-doubt transaction pauses them too. The round then repeats its steps instead of waiting in one, so that the
+//! sources' logs are still measured for `max_slot_wal_keep_size`, and trimmed once no slot needs them.
 
 use std::rc::Rc;
 
@@ -48,11 +51,18 @@ pub(crate) async fn collect_through(core: &Rc<Core>, at: Timestamp) -> Result<()
 }
 
 async fn round(core: &Rc<Core>, at: Timestamp) -> Result<(), SqlError> {
+    while !attempt(core, at).await? {}
+    Ok(())
+}
+
+/// Returns `false` if an in-doubt transaction keeps the log from being complete.
+async fn attempt(core: &Rc<Core>, at: Timestamp) -> Result<bool, SqlError> {
     let sources = &core.slots().sources;
     let stored = sources.all.borrow().clone();
     slots::save(core)?;
-    reader::wait_until_complete(core, core.with_shard(|shard| shard.newest())).await?;
+    let mut is_complete = reader::is_complete_soon(core, core.with_shard(|shard| shard.newest())).await?;
     let probes = join_all(stored.iter().map(|(name, own)| ask::<Probe>(core, name, Request::Probe(own.copied)))).await;
+    sources.held_bytes.set(probes.iter().flatten().filter_map(|probe| probe.held_bytes).sum());
     let (anchor, has_slots) = (core.slots().log.get().anchor, core.slots().oldest_restart().is_some());
     let mut is_due = at.0 > anchor.at || core.slots().end_of_changes(LogIndex::MAX) != anchor.lsn;
     for (name, probe) in stored.keys().zip(&probes) {
@@ -65,22 +75,28 @@ async fn round(core: &Rc<Core>, at: Timestamp) -> Result<(), SqlError> {
         }
     }
     if !is_due {
-        return Ok(());
+        return Ok(is_complete);
     }
     let upto = core.with_shard(|shard| Parts::clock(shard).now());
     if has_slots {
-        // The others are copied even if one has failed, so that `max_slot_wal_keep_size` limits their logs too.
+        // The others are copied even if one is not ready, so that `max_slot_wal_keep_size` limits their logs too.
+        let ready: Vec<_> = probes.into_iter().map(|probe| probe.map(|probe| probe.held_bytes.is_none())).collect();
         let mut all = sources.all.borrow().clone();
-        all.retain(|name, _| stored.keys().zip(&probes).all(|(probed, probe)| probed != name || probe.is_ok()));
+        all.retain(|name, _| stored.keys().zip(&ready).all(|(probed, own)| probed != name || matches!(own, Ok(true))));
         let copies = join_all(all.iter().map(|(name, state)| copy(core, name, *state, upto))).await;
-        probes.into_iter().map(|probe| probe.map(drop)).chain(copies).collect::<Result<(), SqlError>>()?;
+        for outcome in ready.into_iter().chain(copies) {
+            is_complete &= outcome?;
+        }
     } else {
         // A later slot starts above this time.
         for state in sources.all.borrow_mut().values_mut() {
             (state.copied, state.partial) = (Point::after(upto, 0), PartialCopy::default());
         }
     }
-    move_anchor(core, upto).await
+    if !is_complete || !reader::is_complete_soon(core, upto).await? {
+        return Ok(false);
+    }
+    move_anchor(core, upto).await.map(|()| true)
 }
 
 async fn ask<T: DeserializeOwned>(core: &Rc<Core>, name: &str, request: Request) -> Result<T, SqlError> {
@@ -88,7 +104,8 @@ async fn ask<T: DeserializeOwned>(core: &Rc<Core>, name: &str, request: Request)
     serde_json::from_str(&reply).map_err(invalid_message)
 }
 
-async fn copy(core: &Rc<Core>, name: &str, mut state: Source, upto: Timestamp) -> Result<(), SqlError> {
+/// Returns `false` if the source has a transaction in doubt.
+async fn copy(core: &Rc<Core>, name: &str, mut state: Source, upto: Timestamp) -> Result<bool, SqlError> {
     loop {
         let reply: Rows = ask(core, name, Request::Read(state, upto.0)).await?;
         let rows = reply.decode()?;
@@ -99,15 +116,14 @@ async fn copy(core: &Rc<Core>, name: &str, mut state: Source, upto: Timestamp) -
                 error => return Err(catalog_error(error)),
             }
         }
-        if reply.is_done {
-            return Ok(());
+        if reply.is_done || rows.is_empty() {
+            return Ok(reply.is_done);
         }
         slots::wait_until_applied(core).await?;
     }
 }
 
 async fn move_anchor(core: &Core, upto: Timestamp) -> Result<(), SqlError> {
-    reader::wait_until_complete(core, upto).await?;
     let log = &core.slots().log;
     while log.get().anchor.at < upto.0 {
         let before = log.get().anchor;

@@ -23,6 +23,9 @@ use crate::stream::{Entries, STEP_BYTES, Stream};
 /// The interval at which waits without an event test their condition.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
+/// The time after which a prepared part counts as in doubt.
+const DECISION_TIME: Duration = Duration::from_millis(500);
+
 /// The distance of BEGIN and COMMIT from the ends of a transaction.
 const GAP: u64 = 8;
 
@@ -184,14 +187,23 @@ pub(crate) async fn off_core<T: Send + 'static>(
 
 /// Waits until this shard's own commits are complete up to `at`. A prepared part may still commit below its newest.
 pub(crate) async fn wait_until_complete(core: &Core, at: Timestamp) -> Result<(), SqlError> {
+    while !is_complete_soon(core, at).await? {}
+    Ok(())
+}
+
+/// Like [`wait_until_complete`], but returns `false` if a part stays in doubt. The other commits are then applied.
+pub(crate) async fn is_complete_soon(core: &Core, at: Timestamp) -> Result<bool, SqlError> {
     if at > core.with_shard(|shard| shard.newest()) {
         core.shared_clock().observe(at);
         timestamps::raise_ceiling(core, at).await?;
     }
-    while core.with_shard(|shard| Parts::has_undecided(shard, at)) && !core.has_failed() {
+    let (deadline, is_decided) =
+        (core.instant() + DECISION_TIME, || !core.with_shard(|shard| Parts::has_undecided(shard, at)));
+    while !is_decided() && !core.has_failed() && core.instant() < deadline {
         core.sleep(POLL_INTERVAL).await;
     }
-    slots::wait_until_applied(core).await
+    let is_complete = is_decided();
+    slots::wait_until_applied(core).await.map(|()| is_complete)
 }
 
 /// Returns a timestamp up to which the log is complete. It includes all earlier commits that have been collected.

@@ -11,16 +11,14 @@ use cairn_sql_exec::failure::txn_error;
 use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_types::SqlError;
 use cairn_txn::change_log::{CHANGE_LOG, PartKey};
-use cairn_txn::{
-    Access, Direction, Engine, EngineError, Isolation, LogIndex, Parts, Shard, SpaceId, Timestamp, TxnError,
-};
+use cairn_txn::{Access, Engine, EngineError, Isolation, LogIndex, Parts, Shard, SpaceId, Timestamp, TxnError};
 
 use crate::collector::collect_changes;
 use crate::reader::{self, log_engine, off_core};
 use crate::stream::{between, engine_error, parse_row};
 
 /// The time after which a round starts no more work.
-const ROUND_TIME: Duration = Duration::from_secs(1);
+pub(crate) const ROUND_TIME: Duration = Duration::from_secs(1);
 /// One commit deletes whole transactions until it has this many rows.
 const ROWS_PER_COMMIT: usize = 1_000;
 
@@ -53,7 +51,7 @@ async fn collect(core: &Rc<Core>) -> Result<(), SqlError> {
 
 /// Applies `max_slot_wal_keep_size`, and drops the slots of dropped databases.
 fn enforce_limit(core: &Core) {
-    let (end, limit) = (slots::end_of_log(core), slots::keep_bytes(core).unwrap_or(u64::MAX));
+    let (end, limit) = (slots::end_of_retained(core), slots::keep_bytes(core).unwrap_or(u64::MAX));
     core.slots().retain(|slot| {
         let (name, retained) = (slot.data.name.as_str(), end.saturating_sub(slot.data.restart.lsn));
         let was_warned = std::mem::replace(&mut slot.is_warned, retained > limit / 2);
@@ -118,8 +116,7 @@ struct Garbage {
 impl Garbage {
     fn find(engine: &dyn Engine, from: Point, limit: Point) -> Result<Self, SqlError> {
         let (start, end) = (from.key().encode(), limit.key().encode());
-        let mut rows =
-            engine.scan(CHANGE_LOG, between(&start, &end), Timestamp::MAX, Direction::Forward).map_err(engine_error)?;
+        let mut rows = engine.scan_uncached(CHANGE_LOG, between(&start, &end), Timestamp::MAX).map_err(engine_error)?;
         let mut garbage = Self { keys: Vec::new(), spill_spaces: Vec::new(), end: from };
         while let Some(row) = rows.next().map_err(engine_error)? {
             let (key, summary, _) = parse_row(row.key, row.value)?;

@@ -1,7 +1,7 @@
 //! A shard's side of the collector: serves its change log, and deletes what the catalog shard has stored.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use cairn_sql_catalog::replication_slot::{PartialCopy, Point, Source};
+use cairn_sql_catalog::replication_slot::{LogExtent, PartialCopy, Point, Source};
 use cairn_sql_exec::core::Core;
 use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_types::{SqlError, SqlState};
@@ -33,9 +33,12 @@ pub(crate) struct Probe {
     pub(crate) newest: u64,
     /// Whether the log has any rows.
     pub(crate) has_rows: bool,
+    /// Set while a transaction is in doubt, to the size of the uncopied changes. `newest` may omit that transaction.
+    #[serde(default)]
+    pub(crate) held_bytes: Option<u64>,
 }
 
-/// Rows for the change log of the catalog shard.
+/// Rows for the change log of the catalog shard. While a transaction is in doubt, there are none and more remain.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Rows {
     /// The fields of each key, and the value in Base64.
@@ -105,24 +108,46 @@ pub fn serve_changes<'a>(core: &'a Core, request: &'a str) -> BoxFuture<'a, Resu
 async fn probe(core: &Core, stored: Point) -> Result<Probe, SqlError> {
     let (sources, newest) = (&core.slots().sources, || core.with_shard(|shard| shard.newest()));
     if !sources.is_source.get() {
-        return Ok(Probe { newest: newest().0, has_rows: false });
+        return Ok(Probe { newest: newest().0, has_rows: false, held_bytes: None });
     }
     core.shared_clock().observe(Timestamp(stored.at));
-    reader::wait_until_complete(core, newest()).await?;
+    let is_complete = reader::is_complete_soon(core, newest()).await?;
     let _trimming = sources.round.lock().await;
-    retention::trim(core, stored).await?;
+    let trimmed = core.slots().log.get().trimmed;
+    let outcome = retention::trim(core, stored).await;
+    if !is_complete {
+        // The transaction may still commit within the deleted range.
+        core.slots().log.update(|log| LogExtent { trimmed, ..log });
+        outcome?;
+        return Ok(Probe { newest: newest().0, has_rows: true, held_bytes: Some(measure_after(core, stored).await?) });
+    }
+    outcome?;
     let (engine, is_trimmed) = (log_engine(core)?, core.slots().log.get().trimmed.key() >= stored.key());
     let is_copied =
         off_core(core, move || Ok(Stream::open_after(&*engine, stored, Timestamp::MAX)?.is_empty())).await?;
-    Ok(Probe { newest: newest().0, has_rows: !(is_trimmed && is_copied) })
+    Ok(Probe { newest: newest().0, has_rows: !(is_trimmed && is_copied), held_bytes: None })
+}
+
+/// Returns the size of the changes after a point, as far as they are known. Calls for one point continue each other.
+async fn measure_after(core: &Core, from: Point) -> Result<u64, SqlError> {
+    let (measured, deadline) = (&core.slots().sources.measured, core.instant() + retention::ROUND_TIME);
+    let mut end = if measured.get().0 == from { measured.get().1 } else { Point { lsn: 0, ..from } };
+    while core.instant() < deadline {
+        let engine = log_engine(core)?;
+        let streams = off_core(core, move || Stream::open_after(&*engine, end, Timestamp::MAX)).await?;
+        let Some(last) = streams.last() else { break };
+        end = Point::after(last.key.at, end.lsn + streams.iter().map(|stream| stream.summary.span()).sum::<u64>());
+    }
+    measured.set((from, end));
+    Ok(end.lsn)
 }
 
 async fn read(core: &Core, state: Source, upto: Timestamp) -> Result<Rows, SqlError> {
     // The DDL that makes this shard a source may still be on its way.
     let (has_log, engine) = (core.slots().sources.is_source.get(), log_engine(core)?);
-    reader::wait_until_complete(core, upto).await?;
-    match has_log {
+    let is_complete = reader::is_complete_soon(core, upto).await?;
+    match has_log && is_complete {
         true => off_core(core, move || Rows::read(&*engine, state, upto)).await,
-        false => Ok(Rows { rows: Vec::new(), state, is_done: true }),
+        false => Ok(Rows { rows: Vec::new(), state, is_done: is_complete }),
     }
 }

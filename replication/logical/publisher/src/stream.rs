@@ -1,5 +1,5 @@
 //! A *stream* is the entries that one transaction has written on one shard. It spans rows of the change log, after those
-//! of its spill space. All reads block.
+//! of its spill space. All reads block. They add nothing to the engine's cache, so a long log takes no memory.
 
 use std::ops::Bound;
 
@@ -8,7 +8,7 @@ use cairn_sql_catalog::replication_slot::Point;
 use cairn_sql_exec::failure::txn_error;
 use cairn_sql_types::SqlError;
 use cairn_txn::change_log::{CHANGE_LOG, PartKey, Summary};
-use cairn_txn::{Direction, Engine, EngineError, KeyRange, SpaceId, Timestamp};
+use cairn_txn::{Engine, EngineError, KeyRange, SpaceId, Timestamp};
 
 /// The bytes of the log after which a step ends.
 pub(crate) const STEP_BYTES: usize = 256 << 10;
@@ -30,9 +30,8 @@ impl Stream {
             (after.key(), Point::after(upto, 0).key(), Vec::<Self>::new(), 0);
         while after < last {
             let (start, end) = (after.encode(), last.encode());
-            let mut rows = engine
-                .scan(CHANGE_LOG, between(&start, &end), Timestamp::MAX, Direction::Forward)
-                .map_err(engine_error)?;
+            let mut rows =
+                engine.scan_uncached(CHANGE_LOG, between(&start, &end), Timestamp::MAX).map_err(engine_error)?;
             after = last;
             while let Some(row) = rows.next().map_err(engine_error)? {
                 let (key, Some(summary), first) = parse_row(row.key, row.value)? else {
@@ -56,7 +55,7 @@ impl Stream {
     pub(crate) fn next_row(&mut self, engine: &dyn Engine) -> Result<Option<Vec<u8>>, SqlError> {
         let get = |space: SpaceId, key: &[u8]| {
             let mut row = Vec::new();
-            let is_found = engine.get(space, key, Timestamp::MAX, &mut row).map_err(engine_error)?;
+            let is_found = engine.get_uncached(space, key, Timestamp::MAX, &mut row).map_err(engine_error)?;
             Ok::<_, SqlError>(is_found.then_some(row))
         };
         let spilled = match self.summary.spill_space {
@@ -95,6 +94,7 @@ impl Entries {
         while Entry::length(&self.buffer[self.used..]).is_none() {
             self.buffer.drain(..std::mem::take(&mut self.used));
             match self.stream.next_row(engine)? {
+                Some(row) if self.buffer.is_empty() => self.buffer = row,
                 Some(row) => self.buffer.extend(row),
                 None if self.buffer.is_empty() => break,
                 None => return Err(corrupt("an entry is incomplete")),

@@ -255,6 +255,11 @@ pub fn end_of_log(core: &Core) -> u64 {
     core.slots.end_of_changes(index) + core.slots.idle_records(index)
 }
 
+/// Like [`end_of_log`], but adds the changes that sources hold back. `max_slot_wal_keep_size` applies to this position.
+pub fn end_of_retained(core: &Core) -> u64 {
+    end_of_log(core) + core.slots.sources.held_bytes.get()
+}
+
 /// Returns the position that a follower at this Raft index is shown to have.
 pub(crate) fn follower_lsn(core: &Core, index: u64) -> u64 {
     (current_lsn(core) + index).saturating_sub(core.waits.durable_index().0)
@@ -270,6 +275,9 @@ pub fn add(core: &Core, mut data: SlotData, process: i32) -> Result<AcquiredSlot
     } else if slots.all.borrow().len() as i64 >= setting(core, SLOTS_MAX) {
         return Err(SqlError::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, "all replication slots are in use")
             .hint("Free one or increase max_replication_slots."));
+    }
+    if slots.oldest_restart().is_none() {
+        slots.sources.held_bytes.set(0);
     }
     let (mut log, idle) = (slots.log.get(), slots.idle_records(core.with_shard(|shard| shard.newest_index())));
     (log.anchor.lsn, log.idle_since) = (log.anchor.lsn + idle, None);
@@ -344,7 +352,7 @@ pub fn keep_bytes(core: &Core) -> Option<u64> {
 /// Returns the state of all slots.
 pub fn overview(core: &Core) -> Vec<SlotOverview> {
     let one = |slot: &Slot| {
-        let (end, limit) = (end_of_log(core), keep_bytes(core).filter(|_| slot.data.invalidated.is_none()));
+        let (end, limit) = (end_of_retained(core), keep_bytes(core).filter(|_| slot.data.invalidated.is_none()));
         SlotOverview {
             data: slot.data.clone(),
             database: core.database_name(Oid(slot.data.database)),

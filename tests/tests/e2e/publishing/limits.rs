@@ -1,7 +1,9 @@
 //! Large transactions, and consumers that misbehave.
 
+use std::path::Path;
+
 use cairn_tests::files::files;
-use cairn_tests::{Client, Server, Tiers, eventually};
+use cairn_tests::{Client, Tiers, eventually};
 use rand::SeedableRng;
 use rand::distr::{Alphanumeric, SampleString};
 use rand::rngs::StdRng;
@@ -61,10 +63,10 @@ fn write_9_megabytes(client: &mut Client, id: &str) {
     client.ok(&format!("update t set v = '{text}' where id = {id}; {again}"));
 }
 
-/// Lets the only slot exceed its limit, and waits until the files of its changes are gone.
-fn lose_slot(server: &Server, client: &mut Client) {
+/// Lets the only slot exceed its limit, and waits until the files of its changes are gone. It repeats `meanwhile`.
+fn lose_slot(engines: &Path, client: &mut Client, mut meanwhile: impl FnMut()) {
     let stored = || -> u64 {
-        let tables = files(&server.data().join("vinyl"), "sst");
+        let tables = files(&engines.join("vinyl"), "sst");
         tables.iter().filter_map(|file| Some(file.metadata().ok()?.len())).sum()
     };
     eventually(120, "the changes are on disk", || {
@@ -73,7 +75,10 @@ fn lose_slot(server: &Server, client: &mut Client) {
             && stored() > 4 << 20
     });
     client.ok("alter system set max_slot_wal_keep_size = '1MB'");
-    eventually(120, "the files are deleted", || stored() < 1 << 20);
+    eventually(120, "the files are deleted", || {
+        meanwhile();
+        stored() < 1 << 20
+    });
     assert_eq!(client.ok("select wal_status from pg_replication_slots").text(), "lost");
 }
 
@@ -83,7 +88,7 @@ fn a_lost_slot_releases_its_disk_space() {
     client.ok("insert into t values (1)");
     create_slot(&mut client, "s", "pgoutput");
     write_9_megabytes(&mut client, "1");
-    lose_slot(&server, &mut client);
+    lose_slot(&server.data(), &mut client, || {});
 }
 
 #[test]
@@ -96,7 +101,7 @@ fn the_limit_holds_while_a_shard_is_down() {
     let id = tiers.connect_directly(0).ok("select min(id) from t").text();
     tiers.remote[1].instances[0].kill();
     write_9_megabytes(&mut client, &id);
-    lose_slot(&tiers.coordinator, &mut client);
+    lose_slot(&tiers.coordinator.data(), &mut client, || {});
 
     tiers.remote[1].instances[0].restart().unwrap();
     eventually(120, "the shard is back", || client.query("select count(*) from t").is_ok());
@@ -108,6 +113,50 @@ fn the_limit_holds_while_a_shard_is_down() {
     let changes = published_changes(&mut client, "s", "p");
     let count = |action: &str| changes.iter().filter(|line| line.starts_with(action)).count();
     assert_eq!((count("D "), count("U ")), (20, 0));
+}
+
+#[test]
+fn the_limit_holds_while_a_transaction_is_in_doubt() {
+    let mut tiers = Tiers::sharded(&["instance.vinyl.write_buffer=1M"]);
+    let [mut writer, mut client] = [(); 2].map(|()| tiers.coordinator.connect());
+    client.ok("create table t (id int primary key, v text) distributed by (id) in tier hot; create table near ()");
+    client.ok("insert into t select generate_series(1, 20); create publication p for table t");
+    create_slot(&mut client, "s", "pgoutput");
+    let (mut shard, prepared) = (tiers.connect_directly(0), "select count(*) from pg_prepared_xacts");
+    let id = shard.ok("select min(id) from t").text();
+    writer.ok("begin isolation level read committed; insert into near default values");
+    writer.ok("insert into t select generate_series(21, 40)");
+    tiers.remote[1].instances[0].signal(libc::SIGSTOP);
+    writer.ask("commit");
+    eventually(60, "hot/1 has prepared", || shard.ok(prepared).value() == "1");
+    // This makes the coordinator's own prepare record durable.
+    client.ok("insert into near default values");
+    tiers.coordinator.kill();
+    tiers.remote[1].instances[0].kill();
+    tiers.coordinator.restart().unwrap();
+
+    let mut client = tiers.coordinator.connect();
+    write_9_megabytes(&mut client, &id);
+    shard.ok("checkpoint");
+    // A shard frees deleted rows only after its next commit.
+    let mut writer = tiers.coordinator.connect();
+    let write = || drop(writer.ok(&format!("update t set v = '' where id = {id}")));
+    lose_slot(&tiers.remote[0].instances[0].data().join("shards/0"), &mut client, write);
+    assert_eq!(shard.ok(prepared).value(), "1");
+}
+
+#[test]
+fn reading_the_log_fills_no_cache() {
+    let (mut server, mut client) = published(&[]);
+    client.ok("insert into t values (1)");
+    create_slot(&mut client, "s", "pgoutput");
+    write_9_megabytes(&mut client, "1");
+    client.ok("checkpoint");
+    server.restart().unwrap();
+    assert_eq!(Consumer::start(server.port(), 0).unwrap().next().unwrap().changes.len(), 30);
+    let memory = "select value < 4e6 from cairn_metric
+        where name = 'cairn_engine_memory_bytes' and labels->>'engine' = 'vinyl'";
+    assert_eq!(server.connect().ok(memory).text(), "t");
 }
 
 #[test]

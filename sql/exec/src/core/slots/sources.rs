@@ -30,6 +30,10 @@ pub struct Sources {
     pub is_source: Cell<bool>,
     /// The number of rounds that the collector has begun.
     pub rounds: Cell<u64>,
+    /// The size of the changes that cannot be copied, because their sources have a transaction in doubt.
+    pub held_bytes: Cell<u64>,
+    /// On such a source, the points between which it has measured its changes. The second has their size as position.
+    pub measured: Cell<(Point, Point)>,
     /// The error of the last round. It is locked during a round, and while a source trims its log.
     pub round: tokio::sync::Mutex<Option<SqlError>>,
 }
