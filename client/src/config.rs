@@ -64,7 +64,7 @@ pub enum SslMode {
     Disable,
     /// If the server offers it.
     Prefer,
-    /// Always. The certificate chain is verified only if a root certificate is configured.
+    /// Always. The certificate chain is verified only if the root certificate file exists.
     Require,
     /// Always, with a verified certificate chain.
     VerifyCa,

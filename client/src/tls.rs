@@ -62,6 +62,10 @@ fn trusted_roots(config: &Config) -> io::Result<Option<Roots>> {
     // With `prefer`, libpq also connects to a server that the default file does not trust.
     let default = || in_home("root.crt").filter(|_| config.ssl_mode != SslMode::Prefer);
     let file = match (config.ssl_mode, config.ssl_root_cert.clone().or_else(default)) {
+        // As in libpq, these modes verify only if the file exists.
+        (SslMode::Prefer | SslMode::Require, Some(file)) if file != Path::new(SYSTEM) && !file.exists() => {
+            return Ok(None);
+        }
         (_, Some(file)) if file != Path::new(SYSTEM) => Some(file),
         (SslMode::VerifyFull, _) => None,
         // A public authority signs certificates for any owner of a domain, so only the name identifies the server.

@@ -88,6 +88,8 @@ fn the_files_in_the_home_directory_apply() {
         fs::copy(at.join(root), at.join(".postgresql/root.crt")).expect("a file");
         for mode in ["prefer", "require", "verify-ca", "verify-full"] {
             check(&server, at, &format!("PGSSLMODE={mode}"), root == "ca.pem" || mode == "prefer", root);
+            let missing = format!("PGSSLMODE={mode} PGSSLROOTCERT=missing.pem");
+            check(&server, at, &missing, !mode.starts_with("verify"), root);
         }
     }
     fs::write(at.join("ca.conf"), "[own]\ndatabase=index\n")
