@@ -478,6 +478,11 @@ impl Connection {
         Ok(None)
     }
 
+    /// Returns the received bytes that have not been parsed, unless the connection is closed.
+    pub(crate) fn input(&mut self) -> Option<&mut BytesMut> {
+        self.transport.as_mut().map(|transport| &mut transport.input)
+    }
+
     pub(crate) fn report_notice(&mut self, notice: Diagnostic) {
         if let Some(handler) = &mut self.notice_handler {
             handler(notice);

@@ -3,7 +3,7 @@
 use std::io::{ErrorKind, Read, Write};
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use postgres_protocol::message::backend::Message;
 use postgres_protocol::message::frontend;
 
@@ -125,6 +125,24 @@ impl<'a> Response<'a> {
             }));
         }
         Ok(None)
+    }
+
+    /// Moves the next [`Event::CopyData`] into `buffer`, as many as have arrived and fit whole. Returns their length.
+    #[doc(hidden)]
+    pub fn take_copy_data(&mut self, buffer: &mut [u8]) -> usize {
+        let Some(input) = self.connection.input() else { return 0 };
+        let (mut rest, mut filled) = (&input[..], 0);
+        while let Some(([b'd', length @ ..], after)) = rest.split_first_chunk::<5>()
+            && let Some(length) = (u32::from_be_bytes(*length) as usize).checked_sub(4)
+            && let Some((data, next)) = after.split_at_checked(length)
+            && let Some(target) = buffer.get_mut(filled..filled + length)
+        {
+            target.copy_from_slice(data);
+            (rest, filled) = (next, filled + length);
+        }
+        let consumed = input.len() - rest.len();
+        input.advance(consumed);
+        filled
     }
 
     fn discard_rest(&mut self) {

@@ -18,6 +18,7 @@ use crate::{Lsn, Progress, SlotReader, Worker, origin, replay, source};
 const GROUP_TIME: Duration = Duration::from_millis(100);
 const IDLE_WAIT: Duration = Duration::from_millis(50);
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+const PROGRAM_LIMIT_EXCEEDED: &str = "54000";
 
 /// Where the stream stops, so that tables can be copied.
 #[derive(Clone, Copy)]
@@ -253,10 +254,10 @@ impl Applier<'_> {
 
 /// Returns what the user can do about a transaction that cannot be applied.
 fn remedy(error: &Error) -> &str {
-    // The server suggests splitting the transaction, which the source has already committed.
-    if error.message().starts_with("transaction writes exceed") {
-        return "Raise instance.transaction.memory if it is below 1G. Otherwise drop the subscription, empty its tables \
-            and create it again.";
+    // The server may suggest splitting the transaction, which the source has already committed.
+    if error.code() == PROGRAM_LIMIT_EXCEEDED {
+        return "Raise instance.transaction.memory if the transaction's writes exceed it. Beyond 1G, drop the \
+            subscription, empty its tables and create it again. If one value is too large, correct the local table.";
     }
     error.diagnostic().hint.as_deref().unwrap_or("Correct the local table.")
 }

@@ -7,7 +7,8 @@ use cairn_client::{Connection, Error, Result};
 
 use crate::{Worker, sql};
 
-const SUPERSEDED: &str = "the subscription was altered, or another worker has taken over";
+/// The SQLSTATE with which a worker ends itself.
+const SUPERSEDED: &str = "57000";
 
 /// The right to advance a subscription.
 #[derive(Debug)]
@@ -50,11 +51,16 @@ impl Progress {
     }
 
     /// Commits the open transaction at the same position.
-    pub(crate) fn commit_in_place(&self, connection: &mut Connection) -> Result<()> {
+    pub fn commit_in_place(&self, connection: &mut Connection) -> Result<()> {
+        self.lock(connection)?;
+        connection.execute("COMMIT").map(drop)
+    }
+
+    /// Obtains the right to commit the open transaction at the same position.
+    pub(crate) fn lock(&self, connection: &mut Connection) -> Result<()> {
         self.lock_definition(connection)?;
         let lock = "SELECT 1 FROM pg_subscriber.progress WHERE id = $1 AND worker = $2 FOR SHARE";
-        require_row(connection.execute_with(lock, &[&self.subscription, &self.worker])?)?;
-        connection.execute("COMMIT").map(drop)
+        require_row(connection.execute_with(lock, &[&self.subscription, &self.worker])?)
     }
 
     fn lock_definition(&self, connection: &mut Connection) -> Result<()> {
@@ -68,9 +74,9 @@ fn require_row(rows: u64) -> Result<()> {
 }
 
 fn superseded() -> Error {
-    Error::new("57000", SUPERSEDED)
+    Error::new(SUPERSEDED, "the subscription was altered, or another worker has taken over")
 }
 
 pub(crate) fn is_superseded(error: &Error) -> bool {
-    !error.is_from_server() && error.message() == SUPERSEDED
+    !error.is_from_server() && error.code() == SUPERSEDED
 }

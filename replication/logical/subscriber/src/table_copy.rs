@@ -3,6 +3,8 @@
 //! A table's state is `i` before its copy, `d` once pieces are committed, `e` while its rows are discarded, and `r`
 //! when it is ready. An interrupted table starts again from empty. Only copied rows may be discarded, so a table that
 //! already has rows is copied in one transaction.
+//!
+//! Two local sessions take turns: one commits a piece while the other loads the next. Pieces commit in order.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -177,10 +179,15 @@ fn copy_out_statement(name: &str, published: &Published) -> String {
 impl PendingTable {
     /// Stores the table's state in the open transaction, and commits it.
     fn commit(&self, local: &mut Connection, progress: &Progress, state: &str, copied: u64) -> Result<()> {
+        self.store_state(local, progress, state, copied)?;
+        local.execute("COMMIT").map(drop)
+    }
+
+    fn store_state(&self, local: &mut Connection, progress: &Progress, state: &str, copied: u64) -> Result<()> {
         let update = "UPDATE pg_subscriber.relation SET state = $1, copied = $2,
             lsn = CASE WHEN $1 = 'r' THEN $3::text END WHERE id = $4 AND relid = $5";
         sql::column(local, update, &[state, &copied.to_string(), progress.position(), &self.subscription, &self.oid])?;
-        progress.commit_in_place(local)
+        progress.lock(local)
     }
 
     fn discard_rows(&self, local: &mut Connection, progress: &Progress) -> Result<()> {
@@ -220,20 +227,25 @@ impl PendingTable {
             columns => format!("COPY {} ({}) FROM STDIN", self.name, sql::list(columns)),
         };
         let is_empty = local.execute(&format!("SELECT FROM {} LIMIT 1", self.target))? == 0;
-        let (mut size, mut copied) = (if is_empty { PIECE_BYTES_MIN } else { usize::MAX }, 0);
+        let mut size = if is_empty { PIECE_BYTES_MIN } else { usize::MAX };
         let mut piece = Piece { rows, row: Bytes::new(), room: 0, end: None };
-        loop {
-            piece.room = size;
-            local.execute("BEGIN")?;
-            copied += local.copy_in(&statement, &mut piece)?;
-            let is_last = piece.end.take().transpose()?.is_some();
-            self.commit(local, progress, if is_last { "r" } else { "d" }, copied)?;
-            if is_last {
-                return Ok(());
+        let mut copied = piece.load(local, &statement, size)?;
+        if piece.end.is_none() {
+            let mut other = connect_as_replica(worker)?;
+            while piece.end.is_none() {
+                // At COMMIT, a deferred trigger could wait for the next piece, which waits for that COMMIT.
+                local.execute("SET CONSTRAINTS ALL IMMEDIATE")?;
+                self.store_state(local, progress, "d", copied)?;
+                let commit = local.simple_query("COMMIT")?;
+                size = size.saturating_mul(2).min(PIECE_BYTES_MAX);
+                let loaded = piece.load(&mut other, &statement, size);
+                copied += commit.count().and(loaded)?;
+                std::mem::swap(local, &mut other);
+                worker.report(|status| status.error = None);
             }
-            worker.report(|status| status.error = None);
-            size = size.saturating_mul(2).min(PIECE_BYTES_MAX);
         }
+        piece.end.transpose()?;
+        self.commit(local, progress, "r", copied)
     }
 }
 
@@ -247,6 +259,15 @@ struct Piece<'a, 'b> {
     end: Option<Result<()>>,
 }
 
+impl Piece<'_, '_> {
+    /// Begins a transaction and copies about `size` bytes in it. Returns the number of rows.
+    fn load(&mut self, local: &mut Connection, statement: &str, size: usize) -> Result<u64> {
+        self.room = size;
+        local.execute("BEGIN")?;
+        local.copy_in(statement, self)
+    }
+}
+
 impl Read for Piece<'_, '_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let mut filled = 0;
@@ -257,6 +278,8 @@ impl Read for Piece<'_, '_> {
             if filled == buffer.len() || self.room == 0 || self.end.is_some() {
                 return Ok(filled);
             }
+            let taken = self.rows.take_copy_data(&mut buffer[filled..]);
+            (filled, self.room) = (filled + taken, self.room.saturating_sub(taken));
             match self.rows.next_event() {
                 Ok(Some(Event::CopyData(row))) => (self.room, self.row) = (self.room.saturating_sub(row.len()), row),
                 Ok(Some(_)) => {}
