@@ -62,6 +62,10 @@ pub(super) fn column_attributes(p: &mut Parser<'_>, kind: &ConstraintKind) -> Pa
             return Err(syntax(MUST_BE_DEFERRABLE, pos));
         }
     }
+    refuse_enforcement(p)?;
+    if matches!(kind, ConstraintKind::NotNull) && p.are_words(&["no", "inherit"]) {
+        return p.unsupported("NOT NULL NO INHERIT", p.pos());
+    }
     Ok(Attributes { deferral: deferral(deferrable, deferred), not_valid: false, no_inherit })
 }
 
@@ -116,8 +120,17 @@ fn attribute_list(p: &mut Parser<'_>) -> Parsed<Attributes> {
             return Err(syntax("conflicting constraint properties", pos));
         }
     }
+    refuse_enforcement(p)?;
     attributes.deferral = deferral(deferrable, deferred);
     Ok(attributes)
+}
+
+/// Fails at PostgreSQL 18's `[NOT] ENFORCED`.
+fn refuse_enforcement(p: &Parser<'_>) -> Parsed<()> {
+    match p.is_word("enforced") || p.are_words(&["not", "enforced"]) {
+        true => p.unsupported("a constraint marked ENFORCED or NOT ENFORCED", p.pos()),
+        false => Ok(()),
+    }
 }
 
 fn syntax(message: &str, pos: Pos) -> SqlError {

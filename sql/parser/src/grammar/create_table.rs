@@ -292,6 +292,7 @@ pub(super) fn column_constraint(p: &mut Parser<'_>) -> Parsed<Option<Constraint>
 /// Parses a table constraint. Returns `None` if a column definition starts at the current token.
 pub(super) fn table_constraint(p: &mut Parser<'_>) -> Parsed<Option<Constraint>> {
     let pos = p.pos();
+    refuse_not_null_constraint(p)?;
     if !matches!(p.word_ahead(0), Some("constraint" | "check" | "primary" | "unique" | "foreign" | "exclude")) {
         return Ok(None);
     }
@@ -299,6 +300,7 @@ pub(super) fn table_constraint(p: &mut Parser<'_>) -> Parsed<Option<Constraint>>
         return Ok(None);
     }
     let name = if p.eat_word("constraint") { Some(p.name()?) } else { None };
+    refuse_not_null_constraint(p)?;
     let mut options = KeyOptions::default();
     let kind = match p.word_ahead(0) {
         Some("check") => check_constraint(p)?,
@@ -313,7 +315,7 @@ pub(super) fn table_constraint(p: &mut Parser<'_>) -> Parsed<Option<Constraint>>
         }
         Some("foreign") => {
             p.expect_words(&["foreign", "key"])?;
-            let columns = p.parenthesized(Parser::name)?;
+            let columns = p.parenthesized(key_column)?;
             ConstraintKind::Foreign(references_clause(p, columns)?)
         }
         Some("exclude") => exclusion_constraint(p, &mut options)?,
@@ -321,6 +323,29 @@ pub(super) fn table_constraint(p: &mut Parser<'_>) -> Parsed<Option<Constraint>>
     };
     let attributes = table_attributes(p, &kind)?;
     Ok(Some(Constraint { name, kind, pos, attributes, options }))
+}
+
+/// Fails at PostgreSQL 18's table constraint `NOT NULL column`.
+fn refuse_not_null_constraint(p: &Parser<'_>) -> Parsed<()> {
+    match p.are_words(&["not", "null"]) && is_identifier_ahead(p, 2) {
+        true => p.unsupported("NOT NULL as a table constraint", p.pos()),
+        false => Ok(()),
+    }
+}
+
+/// Parses a column of a key. Fails at PostgreSQL 18's temporal keys.
+fn key_column(p: &mut Parser<'_>) -> Parsed<Name> {
+    if p.word_ahead(1) == Some("without") && p.word_ahead(2) == Some("overlaps") {
+        p.unsupported("a key WITHOUT OVERLAPS", p.pos())
+    } else if p.is_word("period") && is_identifier_ahead(p, 1) {
+        p.unsupported("a foreign key with PERIOD", p.pos())
+    } else {
+        p.name()
+    }
+}
+
+fn is_identifier_ahead(p: &Parser<'_>, count: usize) -> bool {
+    matches!(p.ahead(count).kind, TokenKind::Word(_) | TokenKind::Quoted(_))
 }
 
 /// `EXCLUDE [USING method] (item WITH operator, ...) [INCLUDE ...] [WITH ...] [WHERE (predicate)]`
@@ -348,7 +373,7 @@ fn constraint_columns(p: &mut Parser<'_>, options: &mut KeyOptions) -> Parsed<Ve
         options.index = Some(p.name()?);
         return Ok(Vec::new());
     }
-    let columns = p.parenthesized(Parser::name)?;
+    let columns = p.parenthesized(key_column)?;
     key_options(p, options)?;
     Ok(columns)
 }
@@ -429,7 +454,9 @@ fn generated_clause(p: &mut Parser<'_>) -> Parsed<ConstraintKind> {
     if p.eat('(') {
         let expr = expr(p)?;
         p.expect(')')?;
-        p.expect_word("stored")?;
+        if !p.eat_word("stored") {
+            return Err(SqlError::unsupported("a virtual generated column").hint("Declare it STORED.").at(p.pos() + 1));
+        }
         if !always {
             let message = "for a generated column, GENERATED ALWAYS must be specified";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(pos + 1));

@@ -76,6 +76,9 @@ fn grant_roles(p: &mut Parser<'_>, revoke: bool, option: bool, roles: Vec<(Name,
     p.expect_word(if revoke { "from" } else { "to" })?;
     let members = role_list(p)?.into_iter().map(text).collect();
     let admin = option || !revoke && p.eat_words(&["with", "admin", "option"]);
+    if !revoke && (p.is_word("with") || admin && p.is(',')) && matches!(p.word_ahead(1), Some("inherit" | "set")) {
+        return p.unsupported("the INHERIT or SET option of a role membership", p.pos());
+    }
     let by = if p.eat_words(&["granted", "by"]) { Some(text(p.label()?)) } else { None };
     if revoke {
         drop_behavior(p);
