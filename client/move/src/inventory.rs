@@ -62,22 +62,6 @@ impl Link {
         Ok(problems)
     }
 
-    /// Warns of the tables in which PostgreSQL, as a subscriber, must compare columns that have no equality operator.
-    pub(crate) fn warn_of_incomparable_rows(&mut self) -> Result<()> {
-        let condition = "c.relkind = 'r' AND c.relreplident = 'f'
-            AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary)
-            AND EXISTS (SELECT FROM pg_attribute JOIN pg_type own ON own.oid = atttypid
-                JOIN pg_type t ON t.oid IN (own.oid, own.typbasetype, own.typelem) WHERE attrelid = c.oid
-                AND t.typnamespace = 11 AND (t.typcategory = 'G' OR t.typname IN ('json', 'jsonpath', 'xml')))";
-        for table in self.source.relations_where(condition)? {
-            self.print(format!(
-                "warning: after the switch, an update or delete in {table} stops the way back, because PostgreSQL \
-                 cannot compare its json, xml or geometric values: add a primary key"
-            ));
-        }
-        Ok(())
-    }
-
     pub(crate) fn check_replicable(&mut self) -> Result<()> {
         let problems = self.unreplicable()?;
         self.require_none(&problems, "the source cannot be replicated", "Correct the problems above.")

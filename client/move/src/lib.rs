@@ -25,6 +25,7 @@ mod collation;
 mod copying;
 mod database;
 mod definitions;
+mod equality;
 mod fence;
 mod inventory;
 mod link;

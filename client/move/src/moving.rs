@@ -69,7 +69,6 @@ impl Link {
         let mut problems = server_problems(&mut self.source)?;
         problems.extend(self.unreplicable()?);
         self.warn_of_membership_options()?;
-        self.warn_of_incomparable_rows()?;
         let mut globals = self.read_globals()?;
         globals.settings = [self.server_defaults()?, globals.settings].concat();
         let (present, mut schema) = (self.target.tables()?, Vec::new());

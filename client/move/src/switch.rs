@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use cairn_client::{Error, Result};
 
 use crate::database::Database;
-use crate::{Console, Endpoint, Kind, Link, checksum, fence, refused, sequences, trial};
+use crate::{Console, Endpoint, Kind, Link, checksum, equality, fence, refused, sequences, trial};
 
 /// The pause begins once catching up takes less than this, or after this many tries.
 const CLOSE_ENOUGH: (Duration, usize) = (Duration::from_secs(1), 5);
@@ -127,6 +127,7 @@ impl Link {
         self.unpublish(slot)?;
         let name = self.kind.name();
         if self.source.subscription(name)?.is_some() {
+            equality::define(&mut self.source)?;
             self.source.execute(&format!("ALTER SUBSCRIPTION {name} ENABLE"))?;
         }
         Ok(())

@@ -74,6 +74,49 @@ fn to_cairn_and_back_under_pgbench() {
     }
 }
 
+#[test]
+fn the_way_back_finds_rows_without_a_key_or_equality() {
+    let (postgres, server) = (Postgres::start(), Server::start(&[]));
+    let mover = |flags: &[&str]| mover(&postgres, "postgres", &server, flags);
+    postgres.connect().ok("create domain note as json; create type place as (at point, n note);
+        create table event (j json, x xml, list note[], p place, b box); alter table event replica identity full;
+        insert into event select j::json, '<a/>', array[j::note], row('(0.1,2)', j)::place, '(0,0),(1,1)'
+        from unnest(array['[1]', '[1 ]', '[2]']) j;
+        insert into event select j, x, list, p, '(1,1),(2,2)' from event");
+    succeeds(&mut mover(&[]));
+    succeeds(&mut mover(&["--switch"]));
+    assert!(succeeds(&mut mover(&["--switch"])).contains("Already switched"));
+    server.connect().ok("delete from event where j::text = '[1 ]' and b::text = '(2,2),(1,1)';
+        update event set x = '<b/>' where j::text = '[2]'");
+    assert!(succeeds(&mut mover(&["--switch-back"])).contains("are equal"));
+    assert_eq!(postgres.connect().ok("select count(*) from event").text(), "5");
+    assert_eq!(postgres.connect().err("select distinct j from event"), "42883");
+}
+
+#[test]
+fn the_syntax_of_later_versions_is_refused_by_name() {
+    let server = Server::start(&["instance.memory=true"]);
+    let mut client = server.connect();
+    for (element, name) in [
+        ("b int generated always as (a)", "virtual"),
+        ("b int generated always as (a) virtual", "virtual"),
+        ("b int check (b > 0) not enforced", "ENFORCED"),
+        ("foreign key (a) references t deferrable not enforced", "ENFORCED"),
+        ("b int not null no inherit", "NO INHERIT"),
+        ("not null a", "NOT NULL"),
+        ("constraint c not null a not valid", "NOT NULL"),
+        ("primary key (a, period without overlaps)", "OVERLAPS"),
+        ("foreign key (a, period b) references t (a, period b)", "PERIOD"),
+    ] {
+        for statement in [format!("create table t (a int, {element})"), format!("alter table t add {element}")] {
+            let failure = client.query(&statement).unwrap_err();
+            assert!(failure.code == "0A000" && failure.message.contains(name), "{statement}: {failure}");
+        }
+    }
+    assert_eq!(client.err("grant a to b with admin option, inherit false"), "0A000");
+    client.ok("create table t (period int, enforced int, unique (period, enforced))");
+}
+
 fn assert_nothing_left(side: &mut Client) {
     let left = "select slot_name from pg_replication_slots union select pubname from pg_publication
         union select subname from pg_subscription";
@@ -102,7 +145,7 @@ fn problems_schema_changes_and_differences_are_reported() {
     source.ok(
         "alter table word replica identity full; drop table cache; drop foreign data wrapper w; select lo_unlink(7)",
     );
-    assert!(succeeds(&mut mover(&[])).contains("delete in public.word stops the way back"));
+    succeeds(&mut mover(&[]));
     let password = "select rolpassword from pg_authid where rolname = 'app'";
     assert_eq!(server.connect().ok(password).text(), source.ok(password).text());
     assert_eq!(
