@@ -1,6 +1,7 @@
 """Subscriptions that read from a scripted broker."""
 
 import gzip
+import re
 import ssl
 import subprocess
 import tempfile
@@ -96,6 +97,30 @@ def connect_false_contacts_no_broker():
         equal((sql("SELECT subenabled FROM pg_subscription"), broker.connections), ([(False,)], 0))
         sql("ALTER SUBSCRIPTION s ENABLE")
         until_read("a")
+
+
+@check
+def a_delayed_write_of_a_stopped_sink_is_fenced() -> None:
+    broker = Broker([])
+    broker.delayed = delayed = []
+    sql("CREATE TABLE stock (id int PRIMARY KEY, n int); CREATE PUBLICATION stock FOR TABLE stock")
+
+    def newest() -> list[bytes]:
+        return re.findall(rb'"n":(\d)', b"".join(broker.written))[-1:]
+
+    with subscription(broker.url, "copy_data = 0", "PUBLICATION stock"):
+        sql("INSERT INTO stock VALUES (1, 1)")
+        until(lambda: bool(delayed), True)
+        sql("ALTER SUBSCRIPTION s SET PUBLICATION stock")  # This waits for the worker to end.
+        broker.delayed = None
+        sql("UPDATE stock SET n = 2")
+        until(newest, [b"2"])
+        broker.append(delayed[0])
+        equal(newest(), [b"2"])
+        # After the data directory has been replaced by an older copy, the brokers know a later epoch.
+        broker.epochs = dict.fromkeys(broker.epochs, 30_000)
+        sql("UPDATE stock SET n = 3")
+        until(newest, [b"3"])
 
 
 @check

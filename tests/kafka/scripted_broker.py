@@ -1,9 +1,11 @@
 """A broker that serves given record batches, for what the mock cluster lacks: aborted transactions, compaction,
-deleted offsets, new partitions, corruption, TLS and SASL. It speaks the oldest versions that Cairn accepts."""
+deleted offsets, new partitions, corruption, delayed writes, TLS and SASL. It speaks the oldest versions that Cairn
+accepts."""
 
 import hashlib
 import hmac
 import io
+import itertools
 import socketserver
 import threading
 import time
@@ -64,8 +66,20 @@ class Broker(socketserver.ThreadingTCPServer):
         super().__init__(("127.0.0.1", 0), Connection)
         self.partitions, self.aborted, self.tls, self.mechanism = [batches], aborted, tls, mechanism
         self.earliest, self.batches_per_fetch, self.connections = 0, 100, 0
+        self.producer_ids, self.epochs, self.written = itertools.count(100), {}, []
+        # While this is a list, it receives the produced batches, which get no response.
+        self.delayed = None
         self.url = f"kafka://127.0.0.1:{self.server_address[1]}/t"
         threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def append(self, records: bytes) -> int:
+        """Stores a batch, unless its producer has written with a later epoch. Returns the error code."""
+        producer, epoch = unpack(">qh", records[43:53])
+        if epoch < self.epochs.get(producer, 0):
+            return 47
+        self.epochs[producer] = epoch
+        self.written.append(records)
+        return 0
 
 
 class Connection(socketserver.BaseRequestHandler):
@@ -74,6 +88,7 @@ class Connection(socketserver.BaseRequestHandler):
         self.is_logged_in, self.transcript = not self.server.mechanism, None
         self.calls = {1: (4, self.fetch), 2: (2, self.list_offsets), 3: (4, self.metadata)}
         self.calls |= {17: (1, self.handshake), 18: (0, self.versions), 36: (0, self.authenticate)}
+        self.calls |= {0: (3, self.produce), 22: (0, self.init_producer_id)}
         try:
             stream = self.server.tls.wrap_socket(self.request, server_side=True) if self.server.tls else self.request
             requests = stream.makefile("rb")
@@ -99,7 +114,7 @@ class Connection(socketserver.BaseRequestHandler):
         broker = pack(">i", 1) + string(b"127.0.0.1") + pack(">ih", self.server.server_address[1], -1)
         partitions = [pack(">hiiii", 0, index, 1, 0, 0) for index in range(len(self.server.partitions))]
         topic = pack(">h", 0 if partitions else 3) + string(b"t") + b"\0" + array(partitions)
-        return bytes(4) + array([broker]) + pack(">hi", -1, 1) + array([topic])
+        return bytes(4) + array([broker]) + string(b"scripted") + pack(">i", 1) + array([topic])
 
     def list_offsets(self):
         partition, edge = self.take(">16xiq")
@@ -120,6 +135,17 @@ class Connection(socketserver.BaseRequestHandler):
         return (
             pack(">ihqq", index, not self.server.earliest <= offset <= end, end, end) + array(aborted) + blob(records)
         )
+
+    def init_producer_id(self) -> bytes:
+        return pack(">ihqh", 0, 0, next(self.server.producer_ids), 0)
+
+    def produce(self) -> bytes:
+        topic = self.body.read(*self.take(">12xh"))
+        records = self.body.read(*self.take(">8xi"))
+        if (delayed := self.server.delayed) is not None:
+            delayed.append(records)
+            raise ConnectionError
+        return array([string(topic) + array([pack(">ihqq", 0, self.server.append(records), 0, -1)])]) + bytes(4)
 
     def handshake(self):
         offered = string(self.server.mechanism.encode())

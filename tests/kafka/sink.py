@@ -124,6 +124,16 @@ def an_interrupted_copy_sends_the_deletes_since_its_first_attempt():
 
 
 @check
+def a_full_identity_keeps_a_key_that_is_renamed_later() -> None:
+    cluster.create("shop.public.renamed")
+    sql("CREATE TABLE renamed (n int, a int PRIMARY KEY); ALTER TABLE renamed REPLICA IDENTITY FULL")
+    sql("CREATE PUBLICATION renamed FOR TABLE renamed")
+    with subscription(URL, "copy_data = false", "PUBLICATION renamed"):
+        sql("INSERT INTO renamed VALUES (0, 1); ALTER TABLE renamed RENAME a TO b; UPDATE renamed SET n = 2")
+        until(lambda: [key for key, _ in events("renamed")], [{"a": 1}, {"b": 1}])
+
+
+@check
 def wrong_definitions_are_refused():
     assert refusal(f"CREATE SUBSCRIPTION s CONNECTION '{URL}' PUBLICATION missing").startswith("42704")
     assert refusal(f"CREATE SUBSCRIPTION s CONNECTION '{URL}' PUBLICATION p WITH (format = avro)").startswith("22023")

@@ -10,6 +10,7 @@ from decimal import Decimal
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import fastavro
+import psycopg
 from checks import check, equal, main
 from confluent_kafka import TopicPartition
 from database import refusal, sql, subscription, until, until_error, until_metrics
@@ -129,6 +130,31 @@ def bad_messages_stop_the_worker_or_are_set_aside():
         until_error("was recreated")
 
 
+@check
+def errors_of_any_type_or_trigger_reject_only_their_message() -> None:
+    url = cluster.create("searches")
+    sql("""CREATE TABLE search (n int, q tsquery);
+           CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE SQLSTATE 'U0001'; END $$;
+           CREATE TRIGGER odd BEFORE INSERT ON search FOR EACH ROW WHEN (new.n = 1) EXECUTE FUNCTION refuse()""")
+    cluster.produce("searches", [{"q": "a & &"}, {"n": 1}, {"n": 2}])
+    with subscription(url, "into = 'search', dead_letter = 'bad_search'"):
+        until("SELECT n FROM search", [(2,)])
+        equal(sql("SELECT sqlstate FROM bad_search ORDER BY kafka_offset"), [("42601",), ("U0001",)])
+
+
+@check
+def a_batch_that_waits_for_alter_table_gets_the_new_columns() -> None:
+    url = cluster.create("widened")
+    sql("CREATE TABLE widened (id int, kind text)")
+    with subscription(url, "into = 'widened'"):
+        until("SELECT lag FROM cairn_subscription", [(0,)])
+        with psycopg.connect() as other:
+            other.execute("ALTER TABLE widened ADD n int, ALTER kind SET DEFAULT 'plain'")
+            cluster.produce("widened", [{"id": 1, "n": 2}])
+            until("SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'", [(1,)])
+        until("TABLE widened", [(1, "plain", 2)])
+
+
 MONEY = {"type": "fixed", "name": "shop.Money", "size": 8, "logicalType": "decimal", "precision": 10, "scale": 2}
 
 
@@ -200,7 +226,7 @@ def avro_comes_in_containers_or_with_a_schema_id():
 @check
 def wrong_definitions_are_refused():
     url = cluster.create("t")
-    sql("CREATE TABLE t (n int)")
+    sql("CREATE TABLE t (n int); CREATE VIEW v AS TABLE t")
     for connection, options, state in [
         (f"kafka://u:secret@{cluster.address}", "into = 't'", "42601"),
         (f"{url}?secret=1", "into = 't'", "42601"),
@@ -211,6 +237,10 @@ def wrong_definitions_are_refused():
         (url, "into = 'missing'", "42P01"),
         (url, "into = 't', key_column = missing", "42703"),
         (url, "into = 't', mode = upsert", "42P10"),
+        (url, "into = 'v'", "42809"),
+        (url, "into = 'pg_class'", "42809"),
+        (url, "into = 't', skip_to = '7:1'", "22023"),
+        (url, "into = 't', dead_letter = 't'", "42703"),
     ]:
         error = refusal(f"CREATE SUBSCRIPTION s CONNECTION '{connection}' WITH ({options})")
         assert error.startswith(state) and "secret" not in error, (options, error)

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use cairn_client::{Error, Result};
+use cairn_subscriber::parse_boolean;
 
 use crate::client::{Address, Edge, Offsets};
 
@@ -91,16 +92,11 @@ pub(crate) struct SinkOptions {
 
 impl SinkOptions {
     pub(crate) fn parse(options: &BTreeMap<String, String>, address: &Address) -> Result<Self> {
-        const BOOLEANS: [(&str, bool); 4] = [("true", true), ("false", false), ("on", true), ("off", false)];
         let mut unread = Unread(options.clone());
         check_registry(address, unread.choose("format", &[("json", Format::Json)])?)?;
         let slot = unread.take("slot_name").filter(|slot| slot != "none");
         let slot = slot.ok_or_else(|| Error::new("22023", "a subscription that writes to Kafka needs a slot_name"))?;
-        let parsed = Self {
-            slot,
-            copy_data: unread.choose("copy_data", &BOOLEANS)?,
-            tombstones: unread.choose("tombstones", &BOOLEANS)?,
-        };
+        let parsed = Self { slot, copy_data: unread.flag("copy_data")?, tombstones: unread.flag("tombstones")? };
         unread.finish().map(|()| parsed)
     }
 }
@@ -138,6 +134,11 @@ impl Unread {
     /// An empty value stands for the default, so that `ALTER SUBSCRIPTION` can reset an option.
     fn take(&mut self, option: &str) -> Option<String> {
         self.0.remove(option).filter(|value| !value.is_empty())
+    }
+
+    /// The default is true.
+    fn flag(&mut self, option: &str) -> Result<bool> {
+        self.take(option).map_or(Ok(true), |value| parse_boolean(option, &value))
     }
 
     /// The first choice is the default.

@@ -17,7 +17,7 @@ CREATE TABLE pg_subscriber.status (
     apply_errors bigint NOT NULL DEFAULT 0, copy_errors bigint NOT NULL DEFAULT 0, error text,
     sent_at timestamptz, received_at timestamptz, version bigint
 );
--- The objects that `cairn move` has left out, or the state before `cairn copy --trial`.
+-- The objects that `cairn move` has left out, the state before `cairn copy --trial`, or a Kafka sink's producer ID.
 CREATE TABLE pg_subscriber.baseline (id oid, kind text, name text, value text NOT NULL, PRIMARY KEY (id, kind, name));
 
 CREATE VIEW pg_subscriber.overview AS

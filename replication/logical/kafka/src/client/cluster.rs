@@ -64,13 +64,17 @@ pub(crate) struct Cluster<'a> {
     connections: BTreeMap<Endpoint, Broker<'a>>,
     /// The brokers in the latest metadata.
     brokers: BTreeMap<i32, Endpoint>,
+    /// The cluster ID, which is empty if the brokers report none.
+    pub(crate) id: String,
 }
 
 impl<'a> Cluster<'a> {
     /// Connects to the first bootstrap broker that answers.
     pub(crate) fn connect(address: &'a Address, interrupt: Interrupt<'a>) -> Result<Self> {
-        let mut cluster = Self { address, interrupt, connections: BTreeMap::new(), brokers: BTreeMap::new() };
-        cluster.call_any(&MetadataRequest::default().with_topics(Some(Vec::new())))?;
+        let mut cluster =
+            Self { address, interrupt, connections: BTreeMap::new(), brokers: BTreeMap::new(), id: String::new() };
+        let metadata = cluster.call_any(&MetadataRequest::default().with_topics(Some(Vec::new())))?;
+        cluster.id = metadata.cluster_id.map(|id| id.to_string()).unwrap_or_default();
         Ok(cluster)
     }
 

@@ -62,6 +62,11 @@ impl<'a> Consumer<'a> {
         &self.ends
     }
 
+    /// Returns whether the last fetch has brought messages, and the brokers have more.
+    pub(crate) fn has_backlog(&self) -> bool {
+        !self.is_idle && self.failures == 0 && self.ends.iter().any(|(partition, end)| self.positions[partition] < *end)
+    }
+
     /// Asks every leader once. Call it when [`Self::next_batch`] has returned `None`.
     pub(crate) fn fetch(&mut self) -> Result<()> {
         if self.failures > 0 {

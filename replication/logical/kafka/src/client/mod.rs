@@ -21,7 +21,7 @@ pub(crate) use address::{Address, is_topic_character};
 pub(crate) use batch::Message;
 pub(crate) use cluster::{Cluster, Edge, Topic};
 pub(crate) use consumer::{Consumer, Fetched, Offsets};
-pub(crate) use producer::Producer;
+pub(crate) use producer::{Identity, Producer};
 
 /// Returns whether the caller has lost interest. Every wait for a broker polls it.
 pub(crate) type Interrupt<'a> = Arc<dyn Fn() -> bool + Send + Sync + 'a>;
@@ -31,6 +31,9 @@ const ATTEMPTS: u32 = 20;
 const PAUSE: std::time::Duration = std::time::Duration::from_millis(100);
 
 const CONNECTION_FAILURE: &str = "08006";
+
+/// The SQLSTATE of a write whose producer ID or epoch the broker does not accept.
+pub(crate) const PRODUCER_REFUSED: &str = "58K01";
 
 fn is_transient(error: &Error) -> bool {
     error.code() == CONNECTION_FAILURE
@@ -48,6 +51,7 @@ fn check_code(code: i16, action: impl Display) -> Result<()> {
         | ResponseError::GroupAuthorizationFailed
         | ResponseError::ClusterAuthorizationFailed => "42501",
         ResponseError::MessageTooLarge | ResponseError::RecordListTooLarge => "54000",
+        ResponseError::InvalidProducerEpoch | ResponseError::OutOfOrderSequenceNumber => PRODUCER_REFUSED,
         _ if error.is_retriable() => CONNECTION_FAILURE,
         _ => "58000",
     };

@@ -26,8 +26,7 @@ const TIMEOUT_MS: i32 = 20_000;
 
 pub(crate) struct Producer<'a> {
     cluster: Cluster<'a>,
-    id: i64,
-    epoch: i16,
+    identity: Identity,
     queues: HashMap<String, Queue>,
     queued_bytes: usize,
 }
@@ -41,16 +40,30 @@ struct Queue {
     bytes: usize,
 }
 
-impl<'a> Producer<'a> {
-    pub(crate) fn new(mut cluster: Cluster<'a>) -> Result<Self> {
+/// A producer ID with its epoch. A partition that has accepted a batch refuses all batches of lower epochs.
+#[derive(Clone, Copy)]
+pub(crate) struct Identity {
+    pub(crate) id: i64,
+    pub(crate) epoch: i16,
+}
+
+impl Identity {
+    /// Asks the brokers for a new producer ID.
+    pub(crate) fn obtain(cluster: &mut Cluster<'_>) -> Result<Self> {
         let request =
             InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(TIMEOUT_MS);
-        let (id, epoch) = cluster.retry(|cluster, _| {
+        cluster.retry(|cluster, _| {
             let response = cluster.call_any(&request)?;
             check_code(response.error_code, "obtain a producer ID")?;
-            Ok((response.producer_id.0, response.producer_epoch))
-        })?;
-        Ok(Self { cluster, id, epoch, queues: HashMap::new(), queued_bytes: 0 })
+            Ok(Self { id: response.producer_id.0, epoch: response.producer_epoch })
+        })
+    }
+}
+
+impl<'a> Producer<'a> {
+    /// No other producer may ever have used `identity`.
+    pub(crate) fn new(cluster: Cluster<'a>, identity: Identity) -> Self {
+        Self { cluster, identity, queues: HashMap::new(), queued_bytes: 0 }
     }
 
     /// Queues a message for its key's partition. Messages without a key go to partition 0, which keeps them in order.
@@ -95,8 +108,8 @@ impl<'a> Producer<'a> {
             control: false,
             delete_horizon: false,
             partition_leader_epoch: -1,
-            producer_id: self.id,
-            producer_epoch: self.epoch,
+            producer_id: self.identity.id,
+            producer_epoch: self.identity.epoch,
             timestamp_type: TimestampType::Creation,
             offset: messages.len() as i64,
             sequence: queue.sequences[partition].wrapping_add(messages.len() as i32),

@@ -10,7 +10,7 @@ use cairn_subscriber::pgoutput::{Message, Relation, Value};
 use chrono::Utc;
 use serde::Serialize;
 
-use super::table::{Column, Row, Table, key_columns, to_json};
+use super::table::{Column, Row, Table, key_of_relation, to_json};
 use crate::client::Producer;
 
 /// 2000-01-01, from which `pgoutput` counts, in Unix milliseconds.
@@ -114,12 +114,8 @@ impl<'a> Emitter<'a> {
     }
 
     fn describe(&mut self, relation: Relation, connection: &mut Connection) -> Result<()> {
-        let Relation { oid, schema, name, identity, columns } = relation;
-        // With the replica identities FULL and NOTHING, the stream does not mark the primary key.
-        let key: Vec<String> = match identity {
-            b'f' | b'n' => key_columns(connection, &oid.to_string())?,
-            _ => columns.iter().filter(|column| column.is_key).map(|column| column.name.clone()).collect(),
-        };
+        let key = key_of_relation(connection, &relation)?;
+        let Relation { oid, schema, name, columns, .. } = relation;
         let columns = columns.iter().map(|column| match Type::from_oid(column.type_oid) {
             Some(built_in) => Column::new(&column.name, built_in.name()),
             None => Column::new(&column.name, self.base_types.get(&column.type_oid).map_or("", String::as_str)),

@@ -3,6 +3,7 @@
 //! The stored position is empty at first, [`COPYING`] while the existing rows are sent, and then an LSN.
 
 mod emitter;
+mod epoch;
 mod snapshot;
 mod table;
 
@@ -15,7 +16,7 @@ use cairn_subscriber::{Definition, Lsn, Progress, SlotReader, Worker, connect_re
 
 use self::emitter::Emitter;
 use self::snapshot::Snapshot;
-use crate::client::{Address, Cluster, Producer};
+use crate::client::{Address, Cluster, PRODUCER_REFUSED, Producer};
 use crate::options::SinkOptions;
 
 const COPYING: &str = "copying";
@@ -44,11 +45,10 @@ pub(crate) fn remove(local: &Config, options: &SinkOptions) -> Result<()> {
 pub(crate) fn run(worker: &Worker, address: &Address, options: &SinkOptions) -> Result<()> {
     let mut connection = worker.connect()?;
     let progress = Progress::claim(worker, &mut connection)?;
-    let stored = progress.position().to_owned();
-    let mut start: Lsn = match find_slot(&mut connection, options)? {
+    let start: Lsn = match find_slot(&mut connection, options)? {
         Some([confirmed, status]) if status != "lost" => confirmed.parse()?,
         // The subscription was created with `connect = false`.
-        None if stored.is_empty() => create_slot(&mut connection, options)?,
+        None if progress.position().is_empty() => create_slot(&mut connection, options)?,
         _ => {
             return Err(Error::new(
                 "55000",
@@ -57,17 +57,18 @@ pub(crate) fn run(worker: &Worker, address: &Address, options: &SinkOptions) -> 
             .with_hint("Drop the subscription and create it again, which sends all rows again."));
         }
     };
-    let producer = Producer::new(Cluster::connect(address, Arc::new(|| worker.should_stop()))?)?;
+    let mut cluster = Cluster::connect(address, Arc::new(|| worker.should_stop()))?;
+    let identity = epoch::claim(worker, &progress, &mut connection, &mut cluster)?;
+    let producer = Producer::new(cluster, identity);
     let database = worker.local_config().database.as_deref().unwrap_or_default();
     let emitter = Emitter::new(producer, &address.topic, database, options.tombstones);
     let mut sink = Sink { worker, slot: &options.slot, connection, progress, emitter };
-    match stored.as_str() {
-        "" | COPYING if options.copy_data => start = sink.copy(start)?,
-        "" | COPYING => {}
-        _ => start = start.max(stored.parse()?),
+    match sink.send(start, options.copy_data) {
+        Err(error) if error.code() == PRODUCER_REFUSED => {
+            epoch::discard(worker, &sink.progress, &mut sink.connection).and(Err(error))
+        }
+        outcome => outcome,
     }
-    sink.store(&start.to_string())?;
-    sink.follow(start, None)
 }
 
 fn create_slot(connection: &mut Connection, options: &SinkOptions) -> Result<Lsn> {
@@ -90,6 +91,17 @@ struct Sink<'a> {
 }
 
 impl Sink<'_> {
+    /// Continues from the stored position, and returns only with an error.
+    fn send(&mut self, confirmed: Lsn, copies: bool) -> Result<()> {
+        let start = match self.progress.position() {
+            "" | COPYING if copies => self.copy(confirmed)?,
+            "" | COPYING => confirmed,
+            stored => confirmed.max(stored.parse()?),
+        };
+        self.store(&start.to_string())?;
+        self.follow(start, None)
+    }
+
     /// Sends the existing rows, and returns the position of their snapshot.
     fn copy(&mut self, confirmed: Lsn) -> Result<Lsn> {
         self.worker.report(|status| status.is_copying = true);

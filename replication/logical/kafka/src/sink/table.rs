@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use cairn_client::{Connection, Result};
-use cairn_subscriber::pgoutput::Value;
+use cairn_subscriber::pgoutput::{Relation, Value};
 use cairn_subscriber::sql;
 use serde::{Serialize, Serializer};
 
@@ -75,6 +75,27 @@ pub(super) fn key_columns(connection: &mut Connection, oid: &str) -> Result<Vec<
         JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum = i.indkey[n]
         WHERE c.oid = $1 AND CASE c.relreplident WHEN 'i' THEN i.indisreplident ELSE i.indisprimary END";
     sql::column(connection, query, &[oid])
+}
+
+/// Returns the key columns of a table in the stream, by the names that they had at the time of its changes.
+pub(super) fn key_of_relation(connection: &mut Connection, relation: &Relation) -> Result<Vec<String>> {
+    let (oid, sent) = (relation.oid.to_string(), &relation.columns);
+    // With the replica identities FULL and NOTHING, the stream does not mark the primary key.
+    if !matches!(relation.identity, b'f' | b'n') {
+        return Ok(sent.iter().filter(|column| column.is_key).map(|column| column.name.clone()).collect());
+    }
+    let mut key = key_columns(connection, &oid)?;
+    let query = "SELECT attname FROM pg_attribute
+        WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped AND attgenerated = '' ORDER BY attnum";
+    for name in key.iter_mut().filter(|name| sent.iter().all(|column| column.name != **name)) {
+        // A column was renamed since then if the stream has a name in its place that the table has lost.
+        let current = sql::column(connection, query, &[&oid])?;
+        let in_place = current.iter().position(|own| *own == *name).and_then(|position| sent.get(position));
+        if let Some(column) = in_place.filter(|column| !current.contains(&column.name)) {
+            name.clone_from(&column.name);
+        }
+    }
+    Ok(key)
 }
 
 pub(super) fn to_json(value: &impl Serialize) -> Bytes {

@@ -6,6 +6,7 @@ use cairn_client::{Error, Result};
 use serde_json::{Map, Value as Json};
 
 use super::registry::Registry;
+use super::row::{Action, Cell, Row};
 use super::table::{Kind, Table};
 use super::{DECODED_BYTES_MAX, avro, bytea_text, json_fields, malformed, too_large};
 use crate::client::{Address, Message};
@@ -13,36 +14,6 @@ use crate::options::{Format, Part, SourceOptions};
 
 /// A parsed document can take 40 times the memory of its text.
 const JSON_BYTES_MAX: usize = 8 << 20;
-
-#[derive(Clone)]
-pub(super) enum Cell {
-    /// The statement does not mention the column.
-    Omitted,
-    /// Input text, or NULL.
-    Given(Option<String>),
-}
-
-impl Cell {
-    pub(super) fn given(&self) -> Option<Option<&str>> {
-        match self {
-            Self::Omitted => None,
-            Self::Given(text) => Some(text.as_deref()),
-        }
-    }
-}
-
-pub(super) struct Row {
-    /// Whether to delete the row, in which case only the primary key is given.
-    pub(super) deletes: bool,
-    /// One cell for each of [`Table::columns`].
-    pub(super) cells: Vec<Cell>,
-}
-
-impl Row {
-    pub(super) fn bytes(&self) -> usize {
-        self.cells.iter().map(|cell| size_of::<Cell>() + cell.given().flatten().map_or(0, str::len)).sum()
-    }
-}
 
 pub(super) struct Decoder<'a> {
     options: &'a SourceOptions,
@@ -53,7 +24,7 @@ pub(super) struct Decoder<'a> {
     /// The positions of the other columns.
     parts: Vec<(usize, Part)>,
     /// The cells of a document without fields. NULL is preferred, so that more rows can share a statement.
-    blank: Vec<Cell>,
+    blank: Vec<Cell<'static>>,
     /// The columns that [`Self::scan_fields`] has filled from its last message.
     is_filled: Vec<bool>,
 }
@@ -124,7 +95,7 @@ impl<'a> Decoder<'a> {
         self.complete_row(cells, message, stores_field)
     }
 
-    fn complete_row(&mut self, mut cells: Vec<Cell>, message: &Message, stores_field: bool) -> Result<Row> {
+    fn complete_row(&mut self, mut cells: Vec<Cell<'_>>, message: &Message, stores_field: bool) -> Result<Row> {
         let stores_whole = self.parts.iter().any(|(_, part)| *part == Part::Value);
         if !stores_whole && !stores_field {
             return Err(malformed(format_args!("it has no field with the name of a column of {}", self.table.name)));
@@ -132,7 +103,7 @@ impl<'a> Decoder<'a> {
         if self.options.upserts {
             self.complete_key(&mut cells, message)?;
         }
-        Ok(Row { deletes: false, cells })
+        Ok(Row::new(if self.options.upserts { Action::Upsert } else { Action::Insert }, &cells))
     }
 
     fn deletion(&mut self, partition: i32, message: &Message) -> Result<Row> {
@@ -142,18 +113,18 @@ impl<'a> Decoder<'a> {
         for (cell, _) in cells.iter_mut().zip(&self.table.columns).filter(|(_, column)| !column.is_key) {
             *cell = Cell::Omitted;
         }
-        Ok(Row { deletes: true, cells })
+        Ok(Row::new(Action::Delete, &cells))
     }
 
     /// Fills the columns that have a field's name, or else that name in lower case. Returns whether there was one.
-    fn fill_fields(&self, cells: &mut [Cell], object: Map<String, Json>) -> bool {
+    fn fill_fields(&self, cells: &mut [Cell<'_>], object: Map<String, Json>) -> bool {
         let mut is_filled = vec![false; cells.len()];
         for (name, value) in object {
             let folded = || {
                 self.fields.get(name.to_ascii_lowercase().as_str()).copied().filter(|position| !is_filled[*position])
             };
             if let Some(position) = self.fields.get(name.as_str()).copied().or_else(folded) {
-                cells[position] = Cell::Given(self.table.columns[position].kind.text_of_json(value));
+                cells[position] = Cell::owned(self.table.columns[position].kind.text_of_json(value));
                 is_filled[position] = true;
             }
         }
@@ -162,12 +133,12 @@ impl<'a> Decoder<'a> {
 
     /// Does the work of [`Self::fill_fields`] directly on a message's text. Returns `None` if the message needs the
     /// full parser, as it does when two fields name one column.
-    fn scan_fields(&mut self, value: &[u8]) -> Option<Vec<Cell>> {
+    fn scan_fields<'m>(&mut self, value: &'m [u8]) -> Option<Vec<Cell<'m>>> {
         if value.len() > JSON_BYTES_MAX {
             return None;
         }
         let Self { table, fields, parts, is_filled, .. } = self;
-        let (mut cells, mut next) = (self.blank.clone(), 0);
+        let (mut cells, mut next): (Vec<Cell<'m>>, usize) = (self.blank.clone(), 0);
         is_filled.fill(false);
         json_fields::scan(value, |name, field| {
             // Fields tend to have the order of the columns.
@@ -182,12 +153,12 @@ impl<'a> Decoder<'a> {
         Some(cells)
     }
 
-    fn fill_parts(&mut self, cells: &mut [Cell], partition: i32, message: &Message, document: &Json) -> Result<()> {
+    fn fill_parts(&mut self, cells: &mut [Cell<'_>], partition: i32, message: &Message, document: &Json) -> Result<()> {
         let format = self.options.format;
         for (position, part) in &self.parts {
             let kind = self.table.columns[*position].kind;
             let is_avro = |bytes: &[u8]| format == Format::Avro && kind != Kind::Bytes && avro::is_framed(bytes);
-            cells[*position] = Cell::Given(match (part, message.key.as_deref(), message.value.as_deref()) {
+            cells[*position] = Cell::owned(match (part, message.key.as_deref(), message.value.as_deref()) {
                 (Part::Key, Some(key), _) if is_avro(key) => {
                     avro::decode(key, self.registry.as_mut())?.pop().and_then(|key| kind.text_of_json(key))
                 }
@@ -205,7 +176,7 @@ impl<'a> Decoder<'a> {
     }
 
     /// Takes the missing columns of the primary key from the message's key: an object with those fields, or one value.
-    fn complete_key(&mut self, cells: &mut [Cell], message: &Message) -> Result<()> {
+    fn complete_key(&mut self, cells: &mut [Cell<'_>], message: &Message) -> Result<()> {
         let columns = &self.table.columns;
         let is_missing = |position: &usize| columns[*position].is_key && cells[*position].given().flatten().is_none();
         let missing: Vec<usize> = (0..columns.len()).filter(is_missing).collect();
@@ -219,8 +190,8 @@ impl<'a> Decoder<'a> {
             };
             match document {
                 Some(Json::Object(object)) => _ = self.fill_fields(&mut from_key, object),
-                Some(value) => from_key[first] = Cell::Given(columns[first].kind.text_of_json(value)),
-                None => from_key[first] = Cell::Given(Some(columns[first].kind.text_of_bytes(key)?)),
+                Some(value) => from_key[first] = Cell::owned(columns[first].kind.text_of_json(value)),
+                None => from_key[first] = Cell::owned(Some(columns[first].kind.text_of_bytes(key)?)),
             }
         }
         for position in missing {

@@ -3,6 +3,8 @@
 //! Only simple values are recognized here, and `serde_json` parses the others. Anything unexpected makes the scan give
 //! up, so that the full parser decides whether the message is valid.
 
+use std::borrow::Cow;
+
 use serde_json::{Deserializer, Value as Json};
 
 use super::table::Kind;
@@ -16,14 +18,14 @@ pub(super) enum Field<'a> {
     Parsed(Json),
 }
 
-impl Field<'_> {
+impl<'a> Field<'a> {
     /// Returns what [`Kind::text_of_json`] returns for the parsed value.
     #[inline]
-    pub(super) fn into_text(self, kind: Kind) -> Option<String> {
+    pub(super) fn into_text(self, kind: Kind) -> Option<Cow<'a, str>> {
         match self {
-            Self::Quoted(text) if kind != Kind::Json => Some(text[1..text.len() - 1].to_owned()),
-            Self::Quoted(text) | Self::Number(text) => Some(text.to_owned()),
-            Self::Parsed(value) => kind.text_of_json(value),
+            Self::Quoted(text) if kind != Kind::Json => Some(Cow::Borrowed(&text[1..text.len() - 1])),
+            Self::Quoted(text) | Self::Number(text) => Some(Cow::Borrowed(text)),
+            Self::Parsed(value) => kind.text_of_json(value).map(Cow::Owned),
         }
     }
 }

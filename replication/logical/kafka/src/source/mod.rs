@@ -6,6 +6,7 @@ mod json_fields;
 mod position;
 mod reader;
 mod registry;
+mod row;
 mod statements;
 mod table;
 mod writer;
@@ -22,6 +23,7 @@ use cairn_subscriber::{Progress, Worker, describe_error};
 use self::decoder::Decoder;
 use self::position::Position;
 use self::reader::{Batch, Reader};
+use self::statements::DeadLetters;
 use self::table::Table;
 use self::writer::Writer;
 use crate::client::{Address, Cluster, Consumer};
@@ -41,7 +43,12 @@ pub(crate) fn check(connection: &mut Connection, address: &Address, options: &So
         _ => error,
     })?;
     Decoder::new(options, &table, address)?;
-    Cluster::connect(address, Arc::new(|| false))?.topic(&address.topic, false).map(drop)
+    if let Some(name) = &options.dead_letter {
+        DeadLetters::check(connection, name)?;
+    }
+    let mut cluster = Cluster::connect(address, Arc::new(|| false))?;
+    let topic = cluster.topic(&address.topic, false)?;
+    if options.skip_to.is_empty() { Ok(()) } else { Position::resume("", &mut cluster, &topic, options).map(drop) }
 }
 
 pub(crate) fn run(worker: &Worker, address: &Address, options: &SourceOptions) -> Result<()> {
@@ -114,9 +121,17 @@ fn store_batches(
 }
 
 /// Returns whether the content of a message causes the error: a bad value, a violated constraint, an exceeded limit or
-/// an exception of a trigger. An exhausted sequence would fail every message.
+/// an exception of a trigger.
 fn is_data_error(error: &Error) -> bool {
-    matches!(error.code().get(..2), Some("22" | "23" | "44" | "54" | "P0")) && error.code() != "2200H"
+    /// The classes that describe the connection, the schema or the server. A trigger can raise a class of its own.
+    const OTHER_CLASSES: &str = "20 21 24 25 26 27 28 2B 2D 2F 34 38 39 3B 3D 3F 40 42 53 55 57 58 72 F0 HV XX";
+    match error.code() {
+        // An exhausted sequence would fail every message.
+        "2200H" => false,
+        // The input functions of `tsvector`, `jsonpath` and `ltree` report a syntax error.
+        "42601" => error.is_from_server(),
+        code => !code.starts_with('0') && !OTHER_CLASSES.split(' ').any(|class| code.starts_with(class)),
+    }
 }
 
 fn malformed(problem: impl Display) -> Error {

@@ -1,15 +1,19 @@
 //! The thread that fetches and decodes the next batch while the worker commits the previous one.
 
 use std::sync::mpsc::SyncSender;
+use std::time::{Duration, Instant};
 
 use cairn_client::{Error, Result};
 
-use super::decoder::{Decoder, Row};
+use super::decoder::Decoder;
 use super::is_data_error;
+use super::row::Row;
 use crate::client::{Consumer, Fetched, Message, Offsets};
 
-/// A batch is complete when it takes this much memory, or when all received messages are in it.
+/// A batch is complete when it takes this much memory, or when the brokers have no more messages.
 const BATCH_BYTES: usize = 8 << 20;
+/// How long the reader fetches for one batch.
+const BATCH_TIME: Duration = Duration::from_millis(200);
 
 /// A step in a partition.
 pub(super) struct Entry {
@@ -46,7 +50,7 @@ impl<'a> Reader<'a> {
     pub(super) fn run(consumer: Consumer<'a>, decoder: Decoder<'a>, batches: SyncSender<Result<Batch>>) {
         let mut reader = Self { consumer, decoder, batches, entries: Vec::new(), bytes: 0 };
         let error = loop {
-            if let Err(error) = reader.read().and_then(|()| reader.send()) {
+            if let Err(error) = reader.read_backlog().and_then(|()| reader.send()) {
                 break error;
             }
         };
@@ -54,6 +58,16 @@ impl<'a> Reader<'a> {
             // The receiver may be gone.
             let _ = reader.batches.send(Err(error));
         }
+    }
+
+    /// Joins several fetches, because each commit also checks the table and stores the offsets.
+    fn read_backlog(&mut self) -> Result<()> {
+        let start = Instant::now();
+        self.read()?;
+        while self.consumer.has_backlog() && start.elapsed() < BATCH_TIME {
+            self.read()?;
+        }
+        Ok(())
     }
 
     fn read(&mut self) -> Result<()> {
@@ -84,7 +98,8 @@ impl<'a> Reader<'a> {
 
     fn send(&mut self) -> Result<()> {
         self.bytes = 0;
-        let batch = Batch { entries: std::mem::take(&mut self.entries), ends: self.consumer.ends().clone() };
+        let next = Vec::with_capacity(self.entries.len());
+        let batch = Batch { entries: std::mem::replace(&mut self.entries, next), ends: self.consumer.ends().clone() };
         self.batches.send(Ok(batch)).map_err(|_| Error::new("57014", "the subscription's worker has stopped"))
     }
 }

@@ -5,34 +5,37 @@ use cairn_client::types::{Format, IsNull, to_sql_checked};
 use cairn_client::{Connection, Error, Result, ToSql, Type, quote_identifier};
 
 use super::bytea_text;
-use super::decoder::{Cell, Row, headers_text};
+use super::decoder::headers_text;
+use super::row::{Action, Row, append_copy_line};
 use super::table::{Column, Table};
 use crate::client::Message;
 
 /// An error can quote a whole value, which the dead-letter table has anyway.
 const ERROR_CHARACTERS_MAX: usize = 2000;
+const DEAD_LETTER_COLUMNS: &str =
+    "subscription, topic, kafka_partition, kafka_offset, key, value, headers, sqlstate, error";
 
 /// Writes rows in order. Neighbours with the same columns share a statement.
-pub(super) fn write_rows(connection: &mut Connection, table: &Table, upserts: bool, rows: &[&Row]) -> Result<()> {
-    let is_given = |cell: &Cell| cell.given().is_some();
-    let is_alike =
-        |a: &&Row, b: &&Row| a.deletes == b.deletes && a.cells.iter().map(is_given).eq(b.cells.iter().map(is_given));
-    for run in rows.chunk_by(is_alike) {
-        let columns = table.columns.iter().zip(&run[0].cells).filter(|(_, cell)| is_given(cell));
-        let columns: Vec<&Column> = columns.map(|(column, _)| column).collect();
-        let values = run.iter().map(|row| row.cells.iter().filter_map(Cell::given));
-        if upserts {
-            let sql = if run[0].deletes { delete_sql(table, &columns) } else { upsert_sql(table, &columns) };
-            let values: Vec<Text<'_>> = values.flatten().map(Text).collect();
-            let params: Vec<&(dyn ToSql + Sync)> = values.iter().map(|value| value as &(dyn ToSql + Sync)).collect();
-            connection.execute_many(&sql, params.chunks(columns.len()))?;
-        } else {
-            let mut data = Vec::new();
-            values.for_each(|line| append_copy_line(&mut data, line));
-            connection.copy_in(&format!("COPY {} ({}) FROM STDIN", table.name, names(&columns)), &data[..])?;
-        }
+pub(super) fn write_rows(connection: &mut Connection, table: &Table, rows: &[&Row]) -> Result<()> {
+    for run in rows.chunk_by(|a, b| a.shares_statement(b)) {
+        let columns = run[0].columns(&table.columns);
+        match run[0].action {
+            Action::Insert => {
+                let mut data = Vec::with_capacity(run.iter().map(|row| row.line.len()).sum());
+                run.iter().for_each(|row| data.extend_from_slice(&row.line));
+                connection.copy_in(&format!("COPY {} ({}) FROM STDIN", table.name, names(&columns)), &data[..])?
+            }
+            Action::Upsert => execute_for_each(connection, &upsert_sql(table, &columns), run)?,
+            Action::Delete => execute_for_each(connection, &delete_sql(table, &columns), run)?,
+        };
     }
     Ok(())
+}
+
+fn execute_for_each(connection: &mut Connection, sql: &str, rows: &[&Row]) -> Result<u64> {
+    let values: Vec<Text<'_>> = rows.iter().flat_map(|row| &row.parameters).map(|text| Text(text.as_deref())).collect();
+    let params: Vec<&(dyn ToSql + Sync)> = values.iter().map(|value| value as &(dyn ToSql + Sync)).collect();
+    connection.execute_many(sql, params.chunks(rows[0].parameters.len()))
 }
 
 fn list(columns: &[&Column], separator: &str, item: impl Fn(String, usize) -> String) -> String {
@@ -59,33 +62,6 @@ fn upsert_sql(table: &Table, columns: &[&Column]) -> String {
         "INSERT INTO {} ({all}) OVERRIDING SYSTEM VALUE VALUES ({values}) ON CONFLICT ({key}) DO {action}",
         table.name
     )
-}
-
-fn append_copy_line<'a>(data: &mut Vec<u8>, values: impl IntoIterator<Item = Option<&'a str>>) {
-    for (position, value) in values.into_iter().enumerate() {
-        if position > 0 {
-            data.push(b'\t');
-        }
-        let Some(text) = value else {
-            data.extend_from_slice(b"\\N");
-            continue;
-        };
-        // Without an early exit, this loop is vectorized.
-        if !text.bytes().fold(false, |is_special, byte| is_special | (byte == b'\\') | (byte < b' ')) {
-            data.extend_from_slice(text.as_bytes());
-            continue;
-        }
-        for byte in text.bytes() {
-            match byte {
-                b'\\' => data.extend_from_slice(b"\\\\"),
-                b'\t' => data.extend_from_slice(b"\\t"),
-                b'\n' => data.extend_from_slice(b"\\n"),
-                b'\r' => data.extend_from_slice(b"\\r"),
-                _ => data.push(byte),
-            }
-        }
-    }
-    data.push(b'\n');
 }
 
 /// A parameter of any type, as input text.
@@ -115,8 +91,24 @@ pub(super) struct DeadLetters<'a> {
 }
 
 impl<'a> DeadLetters<'a> {
+    /// Returns whether the table exists. Fails if it cannot take messages.
+    pub(super) fn check(connection: &mut Connection, table: &str) -> Result<bool> {
+        let columns = match Table::describe(connection, table) {
+            Err(error) if error.code() == "42P01" => return Ok(false),
+            described => described?.columns,
+        };
+        match DEAD_LETTER_COLUMNS.split(", ").find(|name| columns.iter().all(|column| column.name != *name)) {
+            Some(name) => Err(Error::new("42703", format!("dead-letter table {table} has no column \"{name}\""))
+                .with_hint("Name a table that does not exist, so that the subscription creates it.")),
+            None => Ok(true),
+        }
+    }
+
     /// Creates the table if it is missing.
     pub(super) fn open(connection: &mut Connection, table: &'a str, subscription: &'a str) -> Result<Self> {
+        if Self::check(connection, table)? {
+            return Ok(Self { table, subscription });
+        }
         connection.execute(&format!(
             "CREATE TABLE IF NOT EXISTS {table} (rejected_at timestamptz DEFAULT now(), subscription text, topic text, \
              kafka_partition int, kafka_offset bigint, key bytea, value bytea, headers jsonb, sqlstate text, \
@@ -148,7 +140,6 @@ impl<'a> DeadLetters<'a> {
             ];
             append_copy_line(&mut data, values.iter().map(Option::as_deref));
         }
-        let columns = "subscription, topic, kafka_partition, kafka_offset, key, value, headers, sqlstate, error";
-        connection.copy_in(&format!("COPY {} ({columns}) FROM STDIN", self.table), &data[..]).map(drop)
+        connection.copy_in(&format!("COPY {} ({DEAD_LETTER_COLUMNS}) FROM STDIN", self.table), &data[..]).map(drop)
     }
 }

@@ -1,6 +1,7 @@
 //! The columns of the table that a subscription fills, and the text that each accepts.
 
 use cairn_client::{Connection, Error, Result, Row};
+use cairn_subscriber::sql;
 use serde_json::Value as Json;
 
 use super::bytea_text;
@@ -50,8 +51,19 @@ fn definition(row: &Row) -> Definition {
     std::array::from_fn(|position| row.text(position).unwrap_or_default().to_owned())
 }
 
+/// Fails unless rows can be inserted into the relation, at least through a trigger.
+fn check_kind(connection: &mut Connection, name: &str) -> Result<()> {
+    let query = "SELECT relkind IN ('r', 'p') OR relkind = 'v' AND relhastriggers FROM pg_catalog.pg_class
+        WHERE oid = $1::text::regclass AND relnamespace <> 'pg_catalog'::regnamespace";
+    match sql::value(connection, query, &[name])?.as_str() {
+        "t" => Ok(()),
+        _ => Err(Error::new("42809", format!("cannot store Kafka messages in {name}, which is not a user table"))),
+    }
+}
+
 impl Table {
     pub(super) fn describe(connection: &mut Connection, name: &str) -> Result<Self> {
+        check_kind(connection, name)?;
         let query = format!(
             "SELECT {COLUMN_FIELDS}, {TYPE_FIELDS}
              FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type t ON t.oid = a.atttypid {LIVE_COLUMNS}"

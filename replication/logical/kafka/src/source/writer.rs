@@ -6,10 +6,10 @@
 use cairn_client::{Connection, Error, Result};
 use cairn_subscriber::{Progress, Worker};
 
-use super::decoder::Row;
 use super::is_data_error;
 use super::position::Position;
 use super::reader::Entry;
+use super::row::Row;
 use super::statements::{DeadLetters, write_rows};
 use super::table::Table;
 use crate::client::Message;
@@ -21,7 +21,6 @@ type Rejected<'a> = (i32, &'a Message, &'a Error);
 pub(super) struct Writer<'a> {
     worker: &'a Worker,
     table: &'a Table,
-    upserts: bool,
     dead_letters: Option<DeadLetters<'a>>,
     connection: Connection,
     progress: Progress,
@@ -42,7 +41,7 @@ impl<'a> Writer<'a> {
             Some(name) => Some(DeadLetters::open(&mut connection, name, &worker.definition().name)?),
             None => None,
         };
-        let mut writer = Self { worker, table, upserts: options.upserts, dead_letters, connection, progress, position };
+        let mut writer = Self { worker, table, dead_letters, connection, progress, position };
         writer.commit(&[], &[], &[])?;
         Ok(writer)
     }
@@ -68,7 +67,7 @@ impl<'a> Writer<'a> {
             }
         }
         let error = match self.commit(entries, &rows, &rejected) {
-            Err(error) if is_data_error(&error) && !rows.is_empty() => error,
+            Err(error) if is_data_error(&error) && (!rows.is_empty() || rejected.len() > 1) => error,
             outcome => return outcome,
         };
         let [Entry { partition, decoded: Some(decoded), .. }] = entries else {
@@ -81,7 +80,8 @@ impl<'a> Writer<'a> {
 
     fn commit(&mut self, entries: &[Entry], rows: &[&Row], rejected: &[Rejected<'_>]) -> Result<()> {
         let mut position = self.position.clone();
-        position.offsets.extend(entries.iter().map(|entry| (entry.partition, entry.end)));
+        let last_entries = entries.chunk_by(|a, b| a.partition == b.partition).filter_map(<[Entry]>::last);
+        position.offsets.extend(last_entries.map(|entry| (entry.partition, entry.end)));
         self.transact(rows, rejected, &position).inspect_err(|_| self.connection.rollback())?;
         self.position = position;
         self.worker.report(|status| {
@@ -93,7 +93,14 @@ impl<'a> Writer<'a> {
 
     fn transact(&mut self, rows: &[&Row], rejected: &[Rejected<'_>], position: &Position) -> Result<()> {
         self.connection.execute("BEGIN")?;
-        write_rows(&mut self.connection, self.table, self.upserts, rows)?;
+        write_rows(&mut self.connection, self.table, rows)?;
+        // The write may have waited for ALTER TABLE. Its lock now keeps the columns as they are.
+        if !(rows.is_empty() && rejected.is_empty()) && self.has_table_changed()? {
+            return Err(Error::new(
+                "40001",
+                format!("table {} was altered while messages were stored", self.table.name),
+            ));
+        }
         if let Some(dead_letters) = self.dead_letters.as_ref().filter(|_| !rejected.is_empty()) {
             dead_letters.write(&mut self.connection, &position.topic, rejected)?;
         }
