@@ -283,12 +283,7 @@ impl Shard {
 
     fn forget_tracked(&mut self, at: Timestamp) {
         self.tracked.remove(at);
-        self.prune_window();
-    }
-
-    pub(super) fn prune_window(&mut self) {
-        let pinned = self.shared_clock.oldest_pin().min(self.last.at);
-        self.store.window.prune(self.tracked.oldest().map_or(pinned, |oldest| oldest.min(pinned)));
+        prune_window(self);
     }
 
     /// Closes all snapshots of a transaction.
@@ -325,4 +320,10 @@ impl Shard {
             self.finish(state);
         }
     }
+}
+
+/// Removes the commits that no open snapshot needs for validation.
+pub(super) fn prune_window(shard: &mut Shard) {
+    let pinned = shard.shared_clock.oldest_pin().min(shard.last.at);
+    shard.store.window.prune(shard.tracked.oldest().map_or(pinned, |oldest| oldest.min(pinned)));
 }
