@@ -101,3 +101,20 @@ create function add_up() returns trigger language plpgsql as $$ begin update ite
 create trigger add_up after insert on word referencing new table as added execute function add_up();
 insert into word (id, n) values (11, 100), (12, 200), (14, 400);
 select * from item order by id;
+-- The trigger of a COPY makes the transaction's first access to a shard.
+create function look_up() returns trigger language plpgsql as 'begin new.n := (select n from item where id = new.id - 20); return new; end';
+create table copied (id int primary key, n bigint);
+create trigger look_up before insert on copied for each row execute function look_up();
+copy copied (id) from stdin;
+31
+\.
+copy copied (id) from stdin;
+32
+\.
+copy copied (id) from stdin;
+33
+\.
+copy copied (id) from stdin;
+34
+\.
+select * from copied order by id;

@@ -4,7 +4,12 @@
 const FAMILIES: [&str; 4] = ["pg_", "cairn_", "lo_", "txid_"];
 
 /// The members that need only the session and the catalog, by prefix.
-const EXCEPTIONS: [&str; 13] = [
+const EXCEPTIONS: [&str; 18] = [
+    "cairn_implicit_collation",
+    "cairn_json_agg_rows",
+    "cairn_named_row",
+    "cairn_one_deeper",
+    "cairn_part",
     "pg_backend_pid",
     "pg_catalog",
     "pg_client_encoding",

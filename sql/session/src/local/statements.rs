@@ -157,6 +157,8 @@ fn admit(
     }
     if matches!(utility_of(prepared), Some(Utility::Copy(_))) && !backend.is_failed() {
         table_locks::lock_statement(backend, prepared)?;
+        // COPY cannot be repeated, so the session must not follow the statements of its triggers.
+        movement(backend).progress.has_followed = true;
     }
     let forwarded = movement(backend).history.forwarded.take();
     let Some(shard) = sibling_with_rows(backend, prepared, params) else { return Ok(()) };
