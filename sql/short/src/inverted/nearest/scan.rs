@@ -6,6 +6,7 @@
 
 use std::cmp::Reverse;
 use std::sync::Arc;
+use std::time::Duration;
 
 use cairn_sql_catalog::cumulative::RelationCounter;
 use cairn_sql_catalog::index_keys::KeyClass;
@@ -27,6 +28,9 @@ const EXPANSION_UNITS: u64 = 8;
 
 /// The number of candidates whose rows one fetch loads.
 const PREFETCH_ROWS: usize = 15;
+
+/// A vector search does not start under a shorter time limit, because it would probably have to start again.
+const VECTOR_TIME_MIN: Duration = Duration::from_millis(2);
 
 /// The plan of a [`NearestScan`].
 pub(crate) struct NearestPlan {
@@ -96,6 +100,10 @@ impl NearestScan {
     }
 
     fn start(&mut self, cx: &mut Context<'_, '_>) -> Result<Box<dyn Frontier>, Stop> {
+        let lacks_time = cx.exec.limits.time_max.is_some_and(|most| most < VECTOR_TIME_MIN);
+        if lacks_time && self.plan.nearest.key.class != KeyClass::Geometry {
+            return Err(Stop::Slow);
+        }
         let (key, operand) = (&self.plan.nearest.key, self.operands.values(cx)?.pop().unwrap_or(Datum::Null));
         self.plan.target.shape.counters(cx.exec).add_to_index(key.index.oid, RelationCounter::Scans);
         let KeyClass::Vector(metric) = key.class else {
