@@ -20,6 +20,8 @@ use rustc_hash::FxHashMap;
 use crate::bounds::{KeyBuf, raw};
 use crate::readset::Read;
 use crate::run::Run;
+use crate::shared_clock::SharedClock;
+use crate::snapshots::ActiveSet;
 use crate::write_filter::RecentWriteFilter;
 
 /// Keys in the first generation.
@@ -186,11 +188,17 @@ impl Window {
         generation.runs.push(run);
     }
 
+    /// Retains only the generations that a tracked snapshot, a pin of `clock` or a reader core needs.
+    pub(crate) fn retain_for(&mut self, tracked: &ActiveSet, clock: &SharedClock) {
+        let pinned = clock.oldest_pin().min(self.reader_horizon);
+        self.prune(tracked.oldest().map_or(pinned, |oldest| oldest.min(pinned)));
+    }
+
     /// Removes the generations that no snapshot at or after `oldest` needs, and those that exceed the limit.
-    pub(crate) fn prune(&mut self, oldest: Timestamp) {
+    fn prune(&mut self, oldest: Timestamp) {
         while let Some(first) = self.generations.front() {
             let over_limit = self.keys > self.keys_max && self.generations.len() > 1;
-            if first.newest > oldest.min(self.reader_horizon) && !over_limit {
+            if first.newest > oldest && !over_limit {
                 return;
             }
             self.keys -= first.keys;

@@ -1,11 +1,14 @@
-//! Transaction blocks on reader cores, and their move to the primary core.
+//! Transaction blocks on reader cores, and their move to the primary core. `CAIRN_SEED` repeats a random
+//! interleaving.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
 use cairn_tests::client::{cancel, failure};
 use cairn_tests::frames::{bind, bind_binary, execute, execute_portal, parse, parse_as, sync};
-use cairn_tests::{Client, Server, eventually};
+use cairn_tests::{Client, Server, eventually, seed};
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
 
 const FIRST: &str = "select n from t where id = 1";
 const SECOND: &str = "select n from t where id = 2";
@@ -275,4 +278,38 @@ fn concurrent_blocks_lose_no_update() {
     });
     assert!(count > 9 * READS, "no block began on the reader core");
     assert_eq!(number(&mut db.admin, "select max(n) from t"), 3 * ROUNDS);
+}
+
+/// Each block reads two rows on the reader core and writes any row, which allows write skew. It must commit if and only
+/// if those two are unchanged, so the commit order is a serial order.
+#[test]
+fn random_interleavings_commit_exactly_the_blocks_with_current_reads() {
+    const ROWS: usize = 6;
+    let (mut db, mut rng, mut rows) = (Fixture::new(), StdRng::seed_from_u64(seed()), [0_u64; ROWS]);
+    db.admin.ok("insert into t values (0, 0), (4, 0), (5, 0)");
+    let mut sessions = [(); 3].map(|()| (db.reader(), None::<([u64; ROWS], usize)>));
+    let (read, mut commits, mut failures) = (|id: usize| format!("select n from t where id = {id}"), 0, 0);
+    while commits < 20 || failures < 10 {
+        let (client, open) = &mut sessions[rng.random_range(0..3_usize)];
+        let (id, written) = (rng.random_range(0..ROWS), rng.random_range(0..ROWS));
+        let Some((snapshot, first)) = open.take() else {
+            assert!((0..20).any(|_| db.count(|| read_series(client)) == READS), "the session does not move");
+            client.ok("begin isolation level serializable");
+            assert_eq!(number(client, &read(id)), rows[id]);
+            *open = Some((rows, id));
+            continue;
+        };
+        assert_eq!(db.count(|| assert_eq!(number(client, &read(id)), snapshot[id])), 1);
+        client.ask(&format!("update t set n = n + 1 where id = {written}; commit"));
+        if [first, id].iter().all(|id| rows[*id] == snapshot[*id]) {
+            assert_eq!(client.outcome(), "ok");
+            rows[written] += 1;
+            commits += 1;
+        } else {
+            assert_eq!(client.outcome(), "40001");
+            client.ok("rollback");
+            failures += 1;
+        }
+    }
+    assert_eq!(db.admin.ok("select n from t order by id").text(), rows.map(|n| n.to_string()).join(";"));
 }

@@ -283,7 +283,7 @@ impl Shard {
 
     fn forget_tracked(&mut self, at: Timestamp) {
         self.tracked.remove(at);
-        prune_window(self);
+        self.store.window.retain_for(&self.tracked, &self.shared_clock);
     }
 
     /// Closes all snapshots of a transaction.
@@ -320,10 +320,4 @@ impl Shard {
             self.finish(state);
         }
     }
-}
-
-/// Removes the commits that no open snapshot needs for validation.
-pub(super) fn prune_window(shard: &mut Shard) {
-    let pinned = shard.shared_clock.oldest_pin().min(shard.last.at);
-    shard.store.window.prune(shard.tracked.oldest().map_or(pinned, |oldest| oldest.min(pinned)));
 }

@@ -218,7 +218,7 @@ impl Parts {
         if !shard.positions.is_empty() {
             let older = shard.positions.partition_point(|one| one.at <= pinned);
             shard.positions.drain(..if pinned == shard.last.at { older } else { older.saturating_sub(1) });
-            shard.store.window.prune(shard.tracked.oldest().map_or(pinned, |oldest| oldest.min(pinned)));
+            shard.store.window.retain_for(&shard.tracked, &shard.shared_clock);
         }
     }
 }

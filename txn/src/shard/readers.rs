@@ -12,7 +12,6 @@ use cairn_base::{LogIndex, SpaceId, Timestamp};
 use rustc_hash::FxHashSet;
 
 use super::Shard;
-use super::begin::prune_window;
 use crate::event::Event;
 use crate::locks::{Acquired, LockManager, LockMode, Request, TxnId, Wait};
 use crate::mode::{Access, Isolation};
@@ -143,7 +142,7 @@ impl Readers {
         let is_needed = !shard.readers.sessions.is_empty() || shard.last.index < shard.readers.retained_until;
         let horizon = if is_needed { watermark.window_horizon(shard.durable.at) } else { Timestamp::MAX };
         if shard.store.window.set_reader_horizon(horizon) {
-            prune_window(shard);
+            shard.store.window.retain_for(&shard.tracked, &shard.shared_clock);
         }
     }
 }
