@@ -16,6 +16,7 @@ use cairn_sql_binder::remote::RemoteDeparser;
 use cairn_sql_binder::tree::{Query, Statement};
 use cairn_sql_catalog::remote_ddl::{InitialValue, RemoteSchema};
 use cairn_sql_catalog::schema::{Table, TableKey};
+use cairn_sql_catalog::spaces::table_lock_key;
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_commands::capture::sent_value;
 use cairn_sql_commands::ddl;
@@ -28,6 +29,7 @@ use cairn_sql_router::placement::TableLocation;
 use cairn_sql_types::functions::quote_literal;
 use cairn_sql_types::user::UserType;
 use cairn_sql_types::{Datum, SqlError, SqlState};
+use cairn_txn::LockMode;
 
 use crate::constraints::{cross_shard, foreign_keys, global_indexes};
 use crate::dml::{batches, global_tables, keyed};
@@ -107,18 +109,30 @@ pub(crate) async fn propagate_ddl(backend: &mut Backend, ddl: &Ddl, deadline: Op
         redistribute::redistribute_table(backend, table, deadline).await?;
     }
     global_indexes::sync_global_indexes(backend, true, deadline).await?;
-    fence_locked_tables(backend, ddl, deadline).await?;
+    fence_locked_tables(backend, ddl, &before, deadline).await?;
     foreign_keys::validate_new_foreign_keys(backend, ddl, deadline).await
 }
 
 /// Locks the statement's tables on their shards, even if it changes nothing there, as for a trigger. This waits for the
 /// transactions of coordinators whose leases have expired, and raises the fences against their later requests.
-async fn fence_locked_tables(backend: &mut Backend, ddl: &Ddl, deadline: Option<Instant>) -> Result<(), Failure> {
+async fn fence_locked_tables(
+    backend: &mut Backend,
+    ddl: &Ddl,
+    before: &Catalog,
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
     if !backend.core.grants_leases() {
         return Ok(());
     }
-    let (catalog, locked) = (backend.catalog(), ddl::tables_to_lock(backend, ddl));
-    let remaining: Vec<_> = locked.iter().filter_map(|table| catalog.table(table.oid).cloned()).collect();
+    let (catalog, objects) = (backend.catalog(), backend.database.catalog_spaces.objects);
+    let mut locked: BTreeSet<Oid> = ddl::tables_to_lock(backend, ddl).iter().map(|table| table.oid).collect();
+    // The statement has also locked the dependent tables whose definitions it has rewritten.
+    let changed = before.tables().filter(|old| catalog.table(old.oid).is_some_and(|new| !Arc::ptr_eq(old, new)));
+    backend.with_txn(|shard, txn| {
+        let is_locked = |table: &Oid| shard.lock_held(txn, objects, &table_lock_key(*table)) == Some(LockMode::Update);
+        locked.extend(changed.map(|table| table.oid).filter(is_locked));
+    });
+    let remaining: Vec<_> = locked.into_iter().filter_map(|table| catalog.table(table).cloned()).collect();
     coordinator::wait_for_one_phase_commits(backend, &remaining, deadline).await
 }
 

@@ -77,3 +77,18 @@ fn shard_rejects_a_request_from_before_a_trigger() {
         }
     });
 }
+
+#[test]
+fn shard_rejects_a_request_from_before_the_change_of_a_dependent_table() {
+    scenario(|run, mut admin, _| {
+        admin.ok(run, "create table source (n serial); alter table t alter id set default nextval('source_n_seq')");
+        run.restart(OWNER);
+        run.run_for(3 * SECOND);
+        let mut participant = Session::open(run, OWNER);
+        participant.ok(run, "set cairn.catalog_version = 1");
+        admin.ok(run, "alter table source add other int");
+        participant.ok(run, "insert into t values (1)");
+        admin.ok(run, "alter table source drop n cascade");
+        assert_eq!(participant.ask(run, "insert into t values (2)"), Err("40001".to_owned()));
+    });
+}
