@@ -117,3 +117,20 @@ fn participants_finish_the_commit_of_a_frozen_coordinator() {
         assert_eq!(other.ok(run, "select sum(n) from t"), "3");
     });
 }
+
+#[test]
+fn abort_is_reported_after_remote_locks_are_released() {
+    const ERROR: &str = "select 1 / (random() * 0)";
+    scenario(|run, [mut client, mut other, _], updates| {
+        let lock = updates[1].replace("update t set n = n + 1", "select n from t") + " for update nowait";
+        run.world.net.delay_requests(SHARDS[1], Some(HoldUp { words: "ROLLBACK", time: SECOND }));
+        for commands in [&["rollback"][..], &[ERROR], &["savepoint s", ERROR, "commit"]] {
+            begin(run, &mut client, &updates[1..2]);
+            for command in commands {
+                assert_eq!(client.ask(run, command).is_err(), *command == ERROR);
+            }
+            assert_eq!(other.ok(run, &lock), "0");
+            client.ok(run, "rollback");
+        }
+    });
+}

@@ -1,7 +1,5 @@
 //! What a session takes along to the catalog leader and back.
 
-use std::time::Duration;
-
 use cairn_tests::client::{cancel, frame};
 use cairn_tests::eventually;
 use cairn_tests::frames::{bind, execute, parse, query};
@@ -151,27 +149,4 @@ fn a_client_that_leaves_during_a_statement_causes_no_warning() {
     assert!(bank.cluster.instances[1].terminate().success());
     let log = bank.cluster.instances[1].stderr();
     assert!(!log.contains("catalog leader was lost"), "{log}");
-}
-
-#[test]
-fn an_abort_is_reported_after_remote_locks_are_released() {
-    let bank = Bank::start(1);
-    let [mut client, mut other] = [1, 1].map(|instance| bank.cluster.connect_accepted(instance));
-    let (shard, error) = (&bank.cluster.instances[2], "select 1 / (random() * 0)");
-    for (savepoint, end, outcome) in [(false, "rollback", "ok"), (false, error, "22012"), (true, "commit", "ok")] {
-        client.ok(&format!("begin; {}", bank.deposit(1)));
-        if savepoint {
-            assert_eq!(client.err(&format!("savepoint s; {error}")), "22012");
-        }
-        shard.signal(libc::SIGSTOP);
-        client.ask(end);
-        client.set_timeout(Duration::from_millis(100));
-        let is_waiting = client.read().is_err();
-        shard.signal(libc::SIGCONT);
-        assert!(is_waiting, "{end} was answered before the shard had rolled back");
-        client.set_timeout(Duration::from_secs(60));
-        assert_eq!(client.outcome(), outcome);
-        other.ok(&format!("select from account where id = {} for update nowait", bank.accounts[1]));
-        client.ok("rollback");
-    }
 }
