@@ -117,7 +117,7 @@ fn the_limit_holds_while_a_shard_is_down() {
 
 #[test]
 fn the_limit_holds_while_a_transaction_is_in_doubt() {
-    let mut tiers = Tiers::sharded(&["instance.vinyl.write_buffer=1M"]);
+    let mut tiers = Tiers::start_all(&["hot/1", "hot/2"], &[], &[("instance.vinyl.write_buffer", "1M")]);
     let [mut writer, mut client] = [(); 2].map(|()| tiers.coordinator.connect());
     client.ok("create table t (id int primary key, v text) distributed by (id) in tier hot; create table near ()");
     client.ok("insert into t select generate_series(1, 20); create publication p for table t");
