@@ -239,6 +239,7 @@ impl Maintenance {
         self.metrics.publish(&self.log, history_bytes, self.owner.replica_set(), self.owner.primary().is_some());
         let slots = self.owner.primary().map(|core| cairn_sql_session::replication::slot_overview(&core));
         self.metrics.publish_slots(slots.unwrap_or_default());
+        self.metrics.publish_commit_wait(self.owner.primary().map_or(0.0, |core| core.commit_wait().as_secs_f64()));
     }
 
     fn is_checkpoint_due(&self, last: Instant) -> bool {

@@ -35,6 +35,7 @@ pub(crate) struct InstanceMetrics {
 struct Published {
     wal_bytes: u64,
     history_bytes: u64,
+    commit_wait_seconds: f64,
     checkpoints: u64,
     last_checkpoint: Option<Instant>,
     raft: Option<Raft>,
@@ -73,6 +74,11 @@ impl InstanceMetrics {
     /// Publishes the state of the replication slots.
     pub(crate) fn publish_slots(&self, slots: Vec<SlotOverview>) {
         lock(&self.published).slots = slots;
+    }
+
+    /// Publishes the commit wait, which is zero on a follower.
+    pub(crate) fn publish_commit_wait(&self, seconds: f64) {
+        lock(&self.published).commit_wait_seconds = seconds;
     }
 
     /// Records a completed checkpoint.
@@ -124,6 +130,11 @@ impl NodeMetrics {
                 "cairn_history_bytes",
                 "Memory retained for time travel.",
                 sum(|own| own.history_bytes) as f64,
+            ),
+            Metric::gauge(
+                "cairn_commit_wait_seconds",
+                "Time for which commits wait out clock offsets.",
+                published.iter().map(|own| own.commit_wait_seconds).fold(0.0, f64::max),
             ),
             Metric::gauge("cairn_uptime_seconds", "Time since recovery completed.", seconds_since(started)),
         ];

@@ -302,7 +302,7 @@ fn local_cursor_reads_are_validated_for_a_remote_commit() {
 
 #[test]
 fn shards_apply_the_configured_commit_wait() {
-    let mut tiers = Tiers::sharded(&["cluster.commit_wait=300"]);
+    let tiers = Tiers::sharded(&["cluster.commit_wait=300"]);
     let mut client = tiers.coordinator.connect();
     tables(&mut client);
     for rows in ["id = 1", "true"] {
@@ -312,18 +312,4 @@ fn shards_apply_the_configured_commit_wait() {
             start.elapsed() >= Duration::from_millis(300)
         });
     }
-    // A new leader waits before the catalog shard has measured it.
-    let (mut shard, write) = (tiers.connect_directly(0), "update step set n = n + 1");
-    let waits = |shard: &mut Client| {
-        let start = Instant::now();
-        shard.ok(write);
-        start.elapsed() >= Duration::from_millis(300)
-    };
-    eventually(60, "this shard has the wait too", || (0..2).all(|_| waits(&mut shard)));
-    tiers.coordinator.kill();
-    let instance = &mut tiers.remote[0].instances[0];
-    instance.kill();
-    instance.restart().expect("the shard restarts");
-    let mut shard = tiers.connect_directly(0);
-    assert!((0..2).all(|_| waits(&mut shard)));
 }

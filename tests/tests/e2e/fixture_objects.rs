@@ -549,6 +549,7 @@ fn write_a_fixture() {
     match name.split('-').next() {
         Some("release") => crate::fixture_release::write(&name),
         Some("parts") => crate::fixture_parts::write(&name),
+        Some("wait") => crate::commit_wait::write_fixture(&name),
         Some("kafka") => crate::kafka::write_fixture(&name),
         Some("moving") => crate::moving::write_fixture(&name),
         Some("tiers") => write_tiers(&name),

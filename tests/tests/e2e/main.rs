@@ -29,6 +29,7 @@ mod collations;
 mod column_cache;
 mod columnar;
 mod commit_model;
+mod commit_wait;
 mod connections;
 mod consistent_snapshots;
 mod containment;

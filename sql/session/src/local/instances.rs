@@ -33,6 +33,11 @@ impl Core {
         self.inner.sleep(time)
     }
 
+    /// Returns the commit wait of this core's shard.
+    pub fn commit_wait(&self) -> std::time::Duration {
+        std::time::Duration::from_micros(cairn_sql_exec::transaction::timestamps::commit_wait_micros(&self.inner))
+    }
+
     /// Returns a random number, which a simulation can repeat.
     pub fn next_random(&self) -> u64 {
         self.inner.next_random()
