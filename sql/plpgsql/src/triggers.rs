@@ -20,10 +20,10 @@ use crate::trigger_call::CompiledTrigger;
 struct ActionDepth(Rc<SessionActivity>);
 
 impl ActionDepth {
-    fn enter(backend: &Backend, event: &TriggerEvent) -> Option<Self> {
+    fn enter(activity: &Rc<SessionActivity>, event: &TriggerEvent) -> Option<Self> {
         event.is_action.then(|| {
-            backend.activity.trigger_depth.set(backend.activity.trigger_depth.get() + 1);
-            Self(backend.activity.clone())
+            activity.trigger_depth.set(activity.trigger_depth.get() + 1);
+            Self(activity.clone())
         })
     }
 }
@@ -62,7 +62,7 @@ async fn call_triggers(
             backend.require_catalog_shard()?;
         }
         let compiled = CompiledTrigger::get(backend, trigger, &event.table)?;
-        let depth = ActionDepth::enter(backend, &event);
+        let depth = ActionDepth::enter(&backend.activity, &event);
         let holds = event.selected.is_some() || compiled.holds(backend, &event, deadline, frame).await?;
         let _depth = depth.filter(|_| event.before);
         if !holds || deferred_triggers::defer_trigger(backend, &event, trigger) {
@@ -86,7 +86,7 @@ pub async fn select_triggers(
     let (mut frame, implicit) = (Frame::default(), control::enter_implicit_block(backend));
     let result = async {
         let _owner = event.is_action.then(|| RoleSwitch::for_action(backend, &event.table));
-        let _depth = ActionDepth::enter(backend, &event);
+        let _depth = ActionDepth::enter(&backend.activity, &event);
         let mut selected = Vec::new();
         for trigger in event.triggers(backend.settings.decoded().replica) {
             if CompiledTrigger::get(backend, trigger, &event.table)?

@@ -16,6 +16,7 @@ use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::Client;
 use cairn_sql_exec::core::Core;
 use cairn_sql_exec::failure::catalog_error;
+use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_exec::transaction::two_phase::{self, PartFormat};
 use cairn_sql_exec::transaction::{control, timestamps};
 use cairn_sql_types::{SqlError, SqlState};
@@ -122,7 +123,7 @@ impl TwoPhaseCommit {
         two_phase::check_deferred_constraints(backend).await?;
         // Once the catalog shard has prepared, no participant can be removed.
         self.check_removals()?;
-        let format = self.choose_format(backend)?;
+        let format = self.choose_format(&mut backend.state)?;
         let id = backend.with_txn(|_, txn| txn.id());
         let (own, at) = two_phase::prepare_part(backend, &self.running.gid, &self.shards, format).await?;
         core.services.kick();
@@ -158,7 +159,7 @@ impl TwoPhaseCommit {
     ) -> Result<(), SqlError> {
         // Waiting for a lock later could deadlock with a reader of the prepared rows.
         two_phase::check_deferred_constraints(backend).await?;
-        self.choose_format(backend)?;
+        self.choose_format(&mut backend.state)?;
         let (key, row) = (decision_log::row_key(&self.running.gid), decision_log::new_row(&self.shards));
         backend.with_txn(|_, txn| cairn_txn::Parts::put_stamped(txn, PARTS, key, &row));
         let ballot = self.prepare(backend, Vec::new(), Duration::ZERO).await;
@@ -184,8 +185,8 @@ impl TwoPhaseCommit {
 
     /// Returns the format that all replicas of the catalog shard can read. If some may run an earlier release, adds its
     /// form of the decision row to the transaction.
-    fn choose_format(&self, backend: &mut Backend) -> Result<PartFormat, SqlError> {
-        let Some(active) = backend.state.active() else { return Err(SqlError::internal("no transaction to commit")) };
+    fn choose_format(&self, transaction: &mut TransactionState) -> Result<PartFormat, SqlError> {
+        let Some(active) = transaction.active() else { return Err(SqlError::internal("no transaction to commit")) };
         if self.core.every_instance_coordinates() {
             return Ok(PartFormat::Timed);
         }
