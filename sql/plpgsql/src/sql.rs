@@ -60,10 +60,10 @@ pub(crate) async fn run_nested(backend: &mut Backend, nested: Nested<'_>, frame:
     let mut options = ResultOptions { formats: &formats, rows_max: stops.then_some(rows_max as u64), describe, alone };
     let done = loop {
         frame.begin(rows_max);
-        let outer = replace_demand(backend, demand);
+        let outer = replace_demand(&mut backend.state, demand);
         let done =
             backend.dispatcher.run_statement(backend, prepared.clone(), params, options, ClientRef::new(frame)).await;
-        replace_demand(backend, outer);
+        replace_demand(&mut backend.state, outer);
         match done {
             Ok(done) => break done,
             Err(failure) if Box::pin(revalidate::is_invalidated_by_ddl(backend, &prepared, &failure)).await => {

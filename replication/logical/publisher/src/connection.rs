@@ -6,7 +6,8 @@ use cairn_sql_catalog::functions::OWNER;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Formats, NullClient};
 use cairn_sql_exec::client_ref::ClientRef;
-use cairn_sql_exec::core::{activity, slots};
+use cairn_sql_exec::core::activity::SessionActivity;
+use cairn_sql_exec::core::{Core, activity, slots};
 use cairn_sql_exec::execute::sinks::send_utility_rows;
 use cairn_sql_exec::execute::statements::ResultOptions;
 use cairn_sql_exec::failure::{Failure, serialization_failure};
@@ -58,7 +59,7 @@ impl ReplicationConnection {
             let tag = match command::parse(text)? {
                 _ if backend.is_failed() => return Err(in_failed_transaction_error().into()),
                 Command::IdentifySystem => {
-                    let row = identify_system(backend).await?;
+                    let row = identify_system(&backend.core, &backend.activity).await?;
                     send_row(backend, row, &mut client)?;
                     "IDENTIFY_SYSTEM"
                 }
@@ -68,7 +69,9 @@ impl ReplicationConnection {
                     "CREATE_REPLICATION_SLOT"
                 }
                 Command::DropSlot { name, waits } => {
-                    backend.interruptible(None, slot::drop_slot(backend, &name, waits)).await??;
+                    backend
+                        .interruptible(None, slot::drop_slot(&backend.core, backend.process, &name, waits))
+                        .await??;
                     "DROP_REPLICATION_SLOT"
                 }
                 Command::Start { .. } if backend.state.active_ref().is_some() => {
@@ -141,14 +144,13 @@ fn check_login_role(backend: &Backend) -> Result<(), SqlError> {
 }
 
 /// There is one timeline, because a new leader continues the positions of the old one.
-async fn identify_system(backend: &Backend) -> Result<Row, SqlError> {
-    let core = &backend.core;
+async fn identify_system(core: &Core, activity: &SessionActivity) -> Result<Row, SqlError> {
     core.wait_until_durable(slots::save(core)?).await?;
     Ok([
         ("systemid", Datum::text(slots::system_identifier(core).to_string())),
         ("timeline", Datum::Int4(1)),
         ("xlogpos", Datum::text(show_lsn(slots::current_lsn(core)))),
-        ("dbname", Datum::text(backend.activity.database_name.as_str())),
+        ("dbname", Datum::text(activity.database_name.as_str())),
     ])
 }
 

@@ -37,7 +37,7 @@ pub fn call_function<'a>(
         Ok(match (name, args) {
             (EMIT_MESSAGE, _) => emit_message(backend, args, deadline).await?,
             ("pg_drop_replication_slot", [Datum::Text(slot)]) => {
-                slot::drop_slot(backend, slot, false).await?;
+                slot::drop_slot(&backend.core, backend.process, slot, false).await?;
                 Datum::text("")
             }
             (_, [Datum::Text(function), args @ ..]) => {
@@ -76,7 +76,7 @@ async fn advance(backend: &Backend, name: &str, target: Option<u64>) -> Result<u
     let core = &backend.core;
     collect_changes(core).await?;
     let target = target.ok_or_else(|| invalid_option("invalid target WAL LSN"))?.min(slots::current_lsn(core));
-    let slot = slot::acquire(backend, name)?;
+    let slot = slot::acquire(&backend.core, backend.process, name)?;
     let (restart, confirmed) = core.slots().with(&slot, |slot| (slot.data.restart, slot.data.confirmed))?;
     if target < confirmed {
         let message =
@@ -96,7 +96,7 @@ async fn changes(backend: &Backend, function: &str, args: &[Datum]) -> Result<Ve
     let messages = if let Datum::Int4(count @ 1..) = count { *count as usize } else { usize::MAX };
     let limits = Limits { from: 0, below: position_of(below).unwrap_or(u64::MAX), messages };
     let (options, is_binary) = (option_pairs(options.first())?, function.contains("_binary_"));
-    let (core, slot) = (&backend.core, slot::acquire(backend, name)?);
+    let (core, slot) = (&backend.core, slot::acquire(&backend.core, backend.process, name)?);
     let mut decoder = Decoder::new(backend, &slot, &options, limits)?;
     if decoder.is_binary && !is_binary {
         let plugin = core.slots().with(&slot, |slot| slot.data.plugin.name())?;

@@ -59,7 +59,7 @@ pub struct Sender {
 
 impl Sender {
     pub(crate) fn new(backend: &Backend, name: &str, from: u64, options: &Options) -> Result<Self, SqlError> {
-        let (slot, end) = (slot::acquire(backend, name)?, slots::end_of_log(&backend.core));
+        let (slot, end) = (slot::acquire(&backend.core, backend.process, name)?, slots::end_of_log(&backend.core));
         let decoder = Decoder::new(backend, &slot, options, Limits { from, below: u64::MAX, messages: usize::MAX })?;
         // Such a start would skip transactions that have not even committed. None commits within its frame.
         if from > end + FRAME_BYTES {

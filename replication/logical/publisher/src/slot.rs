@@ -115,15 +115,14 @@ fn check_name(name: &str) -> Result<(), SqlError> {
     }
 }
 
-pub(crate) fn acquire(backend: &Backend, name: &str) -> Result<AcquiredSlot, SqlError> {
-    check_leader(&backend.core)?;
-    backend.core.slots().acquire(name, backend.process)
+pub(crate) fn acquire(core: &Core, process: i32, name: &str) -> Result<AcquiredSlot, SqlError> {
+    check_leader(core)?;
+    core.slots().acquire(name, process)
 }
 
 /// Drops a slot. If `waits` is set, first waits until no other session uses it.
-pub(crate) async fn drop_slot(backend: &Backend, name: &str, waits: bool) -> Result<(), SqlError> {
-    let core = &backend.core;
-    while let Err(error) = acquire(backend, name) {
+pub(crate) async fn drop_slot(core: &Core, process: i32, name: &str, waits: bool) -> Result<(), SqlError> {
+    while let Err(error) = acquire(core, process, name) {
         if !waits || error.state() != SqlState::OBJECT_IN_USE {
             return Err(error);
         }

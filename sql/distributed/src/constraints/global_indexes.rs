@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
-use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::{Relation, Table};
 use cairn_sql_catalog::sharding::{GLOBAL_INDEX_SCHEMA, is_enforceable_when_sharded};
+use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_commands::internal;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::failure::Failure;
@@ -85,7 +85,7 @@ async fn create_global_indexes(
     let mut made = BTreeSet::new();
     for key in keys_needing_global_index(table, backend)? {
         let name = global_index_name(table, &key);
-        if let Some(known) = find_global_index(backend, &name) {
+        if let Some(known) = find_global_index(&backend.catalog(), &name) {
             if known.tier != table.tier {
                 // The index follows its table to the new tier. The rebalancer moves its rows.
                 redistribute::store_placement(
@@ -108,7 +108,7 @@ async fn create_global_indexes(
             quote_ident(&table.engine)
         );
         run_as_owner(backend, &text, deadline).await?;
-        let list = find_global_index(backend, &name)
+        let list = find_global_index(&backend.catalog(), &name)
             .ok_or_else(|| SqlError::internal("global unique index was not created"))?;
         if let Some(location) = TableLocation::of_table(&list) {
             propagate::create_remote_tables(backend, &[list], &location, deadline).await?;
@@ -119,8 +119,7 @@ async fn create_global_indexes(
 }
 
 /// Looks up a global index table by name.
-fn find_global_index(backend: &Backend, name: &str) -> Option<Arc<Table>> {
-    let catalog = backend.catalog();
+fn find_global_index(catalog: &Catalog, name: &str) -> Option<Arc<Table>> {
     match catalog.relation(catalog.schema(GLOBAL_INDEX_SCHEMA)?.oid, name) {
         Some(Relation::Table(list)) => Some(list.clone()),
         _ => None,
@@ -197,7 +196,8 @@ async fn add_rows_to_global_indexes(
                 return Err(backend.with_eval_context(|context| Err(key.not_unique(row, &catalog, context)))?);
             }
         }
-        let list = find_global_index(backend, &global_index_name(table, key)).map_or(Oid::default(), |list| list.oid);
+        let list = find_global_index(&backend.catalog(), &global_index_name(table, key))
+            .map_or(Oid::default(), |list| list.oid);
         let taken = unique_keys::insert_global_index_entries(backend, list, listed, deadline).await?;
         if let Some(row) = taken.iter().next().and_then(|taken| found.get(taken)) {
             return Err(backend.with_eval_context(|context| Err(key.not_unique(row, &catalog, context)))?);

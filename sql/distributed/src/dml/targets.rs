@@ -125,7 +125,7 @@ async fn select_and_lock_targets(
 ) -> Result<Vec<Vec<Datum>>, Failure> {
     let mut query = locking::repeatable_query(backend, query, write, params, deadline).await?;
     let width = query.columns.len();
-    let has_old_rows = locking::is_read_committed(backend) && add_old_row_if_volatile(&mut query, table);
+    let has_old_rows = locking::is_read_committed(&backend.state) && add_old_row_if_volatile(&mut query, table);
     let mut locked = BTreeSet::new();
     for _ in 0..MAX_ATTEMPTS {
         let mut rows = stages::run_distributed_query(backend, query.clone(), write, params, deadline).await?;
@@ -134,7 +134,7 @@ async fn select_and_lock_targets(
             old.insert(RowKey(table).bytes(row)?, row.split_off(width));
         }
         let mut new: Vec<&[Datum]> = Vec::new();
-        for row in rows.iter().filter(|row| locking::is_read_committed(backend) && changes(row)) {
+        for row in rows.iter().filter(|row| locking::is_read_committed(&backend.state) && changes(row)) {
             if locked.insert(RowKey(table).bytes(row)?) {
                 new.push(row);
             }

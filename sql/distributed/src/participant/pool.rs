@@ -352,7 +352,7 @@ pub(crate) async fn with_participant<T>(
 ) -> Result<T, Failure> {
     let mut participant = acquire_participant(backend, replica_set, is_detached, deadline).await?;
     let done = work(backend, &mut participant).await;
-    release_participant(backend, participant);
+    release_participant(backend.remote_state.get_mut(), participant);
     done
 }
 
@@ -372,15 +372,14 @@ pub(crate) async fn acquire_participant(
     match begun {
         Ok(()) => Ok(participant),
         Err(error) => {
-            release_participant(backend, participant);
+            release_participant(backend.remote_state.get_mut(), participant);
             Err(error)
         }
     }
 }
 
 /// Returns a remote session after its statement, and collects its row-change reports.
-pub(crate) fn release_participant(backend: &mut Backend, mut participant: Participant) {
-    let state = backend.remote_state.get_mut();
+pub(crate) fn release_participant(state: &mut DistributedState, mut participant: Participant) {
     let (replica_set, deletes) = (participant.replica_set.clone(), state.may_delete);
     let report = participant.remote.change_reports.drain(..).map(|report| ChangeReport {
         replica_set: replica_set.clone(),

@@ -15,6 +15,7 @@ use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::execute::stages::{self, statement_fragment};
 use cairn_sql_exec::failure::{Failure, serialization_failure};
 use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_short::lock_named;
 use cairn_sql_types::{Datum, SqlError};
 
@@ -55,8 +56,8 @@ impl LockAttempts {
 }
 
 /// Returns whether each statement of the current transaction takes a new snapshot.
-pub(crate) fn is_read_committed(backend: &Backend) -> bool {
-    let level = backend.state.active_ref().map(|active| active.isolation);
+pub(crate) fn is_read_committed(transaction: &TransactionState) -> bool {
+    let level = transaction.active_ref().map(|active| active.isolation);
     matches!(level, Some(IsolationLevel::ReadCommitted | IsolationLevel::ReadUncommitted))
 }
 
@@ -69,7 +70,7 @@ pub(crate) async fn repeatable_query(
     deadline: Option<Instant>,
 ) -> Result<Query, Failure> {
     let mut query = query.clone();
-    while is_read_committed(backend)
+    while is_read_committed(&backend.state)
         && let Some(plan) = query.first_volatile_init_plan()
     {
         let rows = Box::pin(stages::run_distributed_query(backend, plan, prepared, params, deadline)).await?;
@@ -115,7 +116,7 @@ async fn lock_query_rows(
             let next;
             (next, rest) = rest.split_at(rest.len().min(most - answer.len()));
             let locks_now = try_lock_result_rows(backend, &wanted.locks, next, &mut tried, params, deadline).await?;
-            is_sure &= !(locks_now && is_read_committed(backend));
+            is_sure &= !(locks_now && is_read_committed(&backend.state));
             for row in next {
                 if tried.is_locked(&wanted.locks, row)? == Some(true) {
                     answer.push(row[..wanted.visible].to_vec());

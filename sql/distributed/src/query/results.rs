@@ -20,6 +20,7 @@ use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 use crate::participant::connection::{ExecutionMode, RawRow, RemoteSession, RowBatch};
 use crate::participant::pool::{self, Participant};
 use crate::query::gather::too_many_remote_rows;
+use crate::state::RemoteStateExt;
 use crate::transaction::{coordinator, deadlock};
 
 /// A parameter in binary format, with its type. `None` is NULL.
@@ -188,7 +189,7 @@ async fn query_in_parallel<T>(
             // Drain the pending response, so that the participant remains usable after a ROLLBACK TO.
             let _ = deadlock::receive_batch(backend, &mut participant, deadline).await;
         }
-        pool::release_participant(backend, participant);
+        pool::release_participant(backend.remote_state.get_mut(), participant);
     }
     response
 }

@@ -103,7 +103,7 @@ impl ShardStatement {
                 .map_err(Failure::from)
                 .and(done);
         }
-        pool::release_participant(backend, participant);
+        pool::release_participant(backend.remote_state.get_mut(), participant);
         done
     }
 

@@ -358,7 +358,7 @@ pub(crate) async fn hold_statement_snapshot(
     replica_sets: &[Arc<str>],
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
-    if !locking::is_read_committed(backend) && !backend.remote_state.get().is_one_query() {
+    if !locking::is_read_committed(&backend.state) && !backend.remote_state.get().is_one_query() {
         return Ok(());
     }
     for replica_set in replica_sets {

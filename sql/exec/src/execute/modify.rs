@@ -30,6 +30,7 @@ use crate::plan::prepared::Prepared;
 use crate::plan::{prepare, variants};
 use crate::settings::Executor;
 use crate::tag::Tag;
+use crate::transaction::state::TransactionState;
 
 pub use crate::compat::in_modify::*;
 
@@ -215,7 +216,7 @@ pub(crate) async fn find_input_rows(
 ) -> Result<InputRows, Failure> {
     let running = select::start_query(backend, query, prepared, params, deadline).await?;
     // The log lacks the reads of the short executor, so a restart must find those rows again.
-    let snapshot = prepared.analytics.borrow().is_some().then(|| statement_snapshot(backend));
+    let snapshot = prepared.analytics.borrow().is_some().then(|| statement_snapshot(&backend.state));
     let reads = Some((running.reads.clone(), snapshot));
     let PendingRows { rows, memory, .. } = select::collect_rows(backend, running, deadline).await?;
     // Retain the reads, even if a step of the write is rolled back.
@@ -223,8 +224,8 @@ pub(crate) async fn find_input_rows(
     Ok(InputRows { rows: rows.into(), reads, _memory: memory })
 }
 
-fn statement_snapshot(backend: &Backend) -> Timestamp {
-    backend.state.active_ref().expect("a transaction is running").txn.snapshot()
+fn statement_snapshot(transaction: &TransactionState) -> Timestamp {
+    transaction.active_ref().expect("a transaction is running").txn.snapshot()
 }
 
 /// The input rows of a write, with the read log and snapshot of the query that found them, if any.
@@ -245,7 +246,7 @@ impl InputRows {
     /// discarded.
     pub(crate) fn is_current(&self, backend: &mut Backend) -> bool {
         let Some((reads, snapshot)) = &self.reads else { return true };
-        let is_current = *snapshot == Some(statement_snapshot(backend));
+        let is_current = *snapshot == Some(statement_snapshot(&backend.state));
         if is_current {
             backend.absorb_reads(reads);
             backend.mark_progress();

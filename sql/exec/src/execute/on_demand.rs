@@ -33,6 +33,7 @@ use crate::failure::{Failure, txn_error};
 use crate::layers::BoxFuture;
 use crate::plan::prepare;
 use crate::plan::prepared::Prepared;
+use crate::transaction::state::TransactionState;
 
 /// The most rows that are computed at once, and the number for a query whose rows have no effects.
 pub const BATCH_ROWS: usize = 1024;
@@ -64,8 +65,8 @@ impl OnDemandQueries {
 
 /// Sets the demand for the next statement, and returns the previous one.
 #[inline]
-pub fn replace_demand(backend: &mut Backend, demand: Option<Demand>) -> Option<Demand> {
-    std::mem::replace(&mut backend.state.active()?.on_demand.demand, demand)
+pub fn replace_demand(transaction: &mut TransactionState, demand: Option<Demand>) -> Option<Demand> {
+    std::mem::replace(&mut transaction.active()?.on_demand.demand, demand)
 }
 
 /// A query between two fetches.

@@ -55,7 +55,7 @@ pub async fn run_query(
     } else if backend.settings.decoded().views.1 != 0 && !prepared.locks() {
         remote_views::use_numbered_view(backend);
     }
-    let demand = on_demand::replace_demand(backend, None);
+    let demand = on_demand::replace_demand(&mut backend.state, None);
     let route = match demand {
         None => choose_executor_for(backend, &prepared, Some(params))?,
         Some(_) => on_demand::choose_route(backend, &prepared, params)?,

@@ -169,7 +169,7 @@ fn bind_with_params(
     let bound = backend.with_fold_context(|context| {
         Binder::new(&catalog, &settings, context, params).with_history(&history, statement).bind(statement)
     });
-    let bound = bound.map_err(|error| bind_error(backend, in_doubt::retry_if_ddl_in_doubt(backend, error)))?;
+    let bound = bound.map_err(|error| bind_error(backend, in_doubt::retry_if_ddl_in_doubt(&backend.core, error)))?;
     Ok(Prepared::new(text.into(), Some(bound), binding_version(backend, &catalog)).bound_under(&backend.settings))
 }
 
@@ -186,7 +186,7 @@ pub fn bind_simple(backend: &mut Backend, statement: &ParsedStatement) -> Result
     let bound = backend.with_fold_context(|context| {
         Binder::new(&catalog, &settings, context, Vec::new()).closed().with_history(&history, statement).bind(statement)
     });
-    let bound = bound.map_err(|error| bind_error(backend, in_doubt::retry_if_ddl_in_doubt(backend, error)))?;
+    let bound = bound.map_err(|error| bind_error(backend, in_doubt::retry_if_ddl_in_doubt(&backend.core, error)))?;
     Ok(Rc::new(Prepared::new(statement.text().into(), Some(bound), binding_version(backend, &catalog))))
 }
 

@@ -74,8 +74,8 @@ fn has_in_doubt_ddl(core: &Core) -> bool {
 
 /// Handles a binding error. If in-doubt DDL could make the statement valid, returns the signal to call
 /// `wait_for_in_doubt_ddl` and bind again.
-pub(crate) fn retry_if_ddl_in_doubt(backend: &Backend, error: SqlError) -> SqlError {
-    if has_in_doubt_ddl(&backend.core) { offloaded() } else { error }
+pub(crate) fn retry_if_ddl_in_doubt(core: &Core, error: SqlError) -> SqlError {
+    if has_in_doubt_ddl(core) { offloaded() } else { error }
 }
 
 /// Returns whether a statement skips an object because of IF EXISTS or IF NOT EXISTS while DDL is in doubt.
