@@ -71,3 +71,41 @@ pub mod fast_path_gate {
         false
     }
 }
+
+/// A method of `Remote` that the server no longer calls.
+pub(crate) mod selected_rows {
+    use std::sync::Arc;
+    use std::time::Instant;
+
+    use cairn_sql_binder::remote::writes::over_rows;
+    use cairn_sql_binder::tree::Statement;
+    use cairn_sql_exec::backend::Backend;
+    use cairn_sql_exec::execute::modify::WriteResult;
+    use cairn_sql_exec::execute::stages::statement_fragment;
+    use cairn_sql_exec::failure::Failure;
+    use cairn_sql_exec::plan::prepared::Prepared;
+    use cairn_sql_types::Datum;
+
+    use crate::dml::by_coordinator::run_remote_write;
+
+    /// Runs a write over known input rows, in the form that its key query returns. The caller fires its target's triggers.
+    pub(crate) async fn write_selected_rows(
+        backend: &mut Backend,
+        write: &Prepared,
+        rows: Vec<Vec<Datum>>,
+        params: &[Datum],
+        deadline: Option<Instant>,
+    ) -> Result<WriteResult, Failure> {
+        let Some(mut statement) = write.statement().cloned().filter(|_| !rows.is_empty()) else {
+            return Ok(WriteResult::default());
+        };
+        over_rows(&mut statement, rows)?;
+        match &mut statement {
+            Statement::Insert(insert) => Arc::make_mut(&mut insert.table).triggers.clear(),
+            Statement::Update(update) => Arc::make_mut(&mut update.table).triggers.clear(),
+            Statement::Delete(delete) => Arc::make_mut(&mut delete.table).triggers.clear(),
+            _ => {}
+        }
+        run_remote_write(backend, &statement_fragment(write, statement)?, params, deadline).await
+    }
+}

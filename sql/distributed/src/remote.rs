@@ -33,6 +33,7 @@ use cairn_sql_types::{Datum, SqlError};
 use cairn_txn::TxnId;
 
 use crate::commit::messages::{self, Request};
+use crate::compat::selected_rows;
 use crate::constraints::{capture, cross_shard, foreign_keys};
 use crate::dml::{by_coordinator, copy, insert, requests};
 use crate::participant::pool::DistributedState;
@@ -210,7 +211,7 @@ impl Remote for Distributed {
         params: &'a [Datum],
         deadline: Option<Instant>,
     ) -> BoxFuture<'a, Result<WriteResult, Failure>> {
-        Box::pin(by_coordinator::write_selected_rows(backend, write, rows, params, deadline))
+        Box::pin(selected_rows::write_selected_rows(backend, write, rows, params, deadline))
     }
 
     fn serve_write<'a>(

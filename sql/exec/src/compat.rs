@@ -273,3 +273,71 @@ pub mod local_locks {
         }
     }
 }
+
+/// Former items of [`crate::execute::locality`].
+pub(crate) mod in_locality {
+    use cairn_sql_types::Datum;
+
+    use crate::backend::Backend;
+    use crate::execute::locality::{stays_on_shard, writes_remote_table};
+    use crate::execute::{modify, remote_routines};
+    use crate::plan::prepared::Prepared;
+
+    /// Returns whether `run_remote_write` runs this write, which is the same as [`writes_remote_table`].
+    pub fn writes_by_key(_: &Backend, prepared: &Prepared, _: &[Datum]) -> bool {
+        writes_remote_table(prepared)
+    }
+
+    /// Returns whether a write involves remote tables, and its triggers or routines may run statements between its rows.
+    pub fn needs_write_steps(backend: &Backend, prepared: &Prepared) -> bool {
+        modify::fires_triggers(backend, prepared) && !stays_on_shard(backend, prepared)
+            || writes_remote_table(prepared) && remote_routines::routine_calls(backend, prepared).may_see_writes
+    }
+}
+
+/// Former items of [`crate::execute::remote_routines`].
+pub(crate) mod in_remote_routines {
+    use cairn_sql_short::TriggerEvent;
+
+    /// Orders the trigger events of foreign key actions that run before their cause. The server does not use it.
+    #[derive(Debug, Default)]
+    pub struct PostponedTriggers {
+        /// The BEFORE STATEMENT events that have fired.
+        started: Vec<TriggerEvent>,
+        /// The AFTER ROW events, and the AFTER STATEMENT events with transition tables.
+        rows: Vec<TriggerEvent>,
+        statements: Vec<TriggerEvent>,
+    }
+
+    impl PostponedTriggers {
+        /// Returns the event if it fires now.
+        pub fn admit(&mut self, mut event: TriggerEvent) -> Option<TriggerEvent> {
+            event.is_action = true;
+            let is_same = |other: &TriggerEvent| (other.table.oid, other.event) == (event.table.oid, event.event);
+            match (event.before, event.row) {
+                (true, true) => return Some(event),
+                (true, false) if self.started.iter().any(is_same) => {}
+                (true, false) => {
+                    self.started.push(event.clone());
+                    return Some(event);
+                }
+                (false, false) if event.transition_rows.is_none() => {
+                    if !self.statements.iter().any(is_same) {
+                        self.statements.push(event);
+                    }
+                }
+                (false, _) => self.rows.push(event),
+            }
+            None
+        }
+
+        /// Returns the postponed events, preceded by `own`, the AFTER STATEMENT events of the statement that caused them.
+        /// If an action changes the same table, that table's event fires only after the action's rows.
+        pub fn into_events(self, mut own: Vec<TriggerEvent>) -> impl Iterator<Item = TriggerEvent> {
+            own.retain(|own| {
+                !self.statements.iter().any(|other| (other.table.oid, other.event) == (own.table.oid, own.event))
+            });
+            own.into_iter().chain(self.rows).chain(self.statements)
+        }
+    }
+}

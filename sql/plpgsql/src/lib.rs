@@ -26,13 +26,13 @@
 mod aggregate;
 pub mod cache;
 pub mod call;
+mod compat;
 mod cursors;
 mod frame;
 pub mod interpreter;
 mod memory;
 mod query_loops;
 mod redundant_updates;
-pub mod remote_writes;
 pub mod spi;
 mod sql;
 mod sql_body;
@@ -40,3 +40,5 @@ mod statements;
 mod trigger_call;
 pub mod triggers;
 mod tsvector_trigger;
+
+pub use compat::remote_writes;

@@ -8,10 +8,9 @@
 //! ```
 
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Instant;
 
-use cairn_sql_binder::remote::writes::{over_rows, relations_in_clauses};
+use cairn_sql_binder::remote::writes::relations_in_clauses;
 use cairn_sql_binder::tree::{ConflictAction, Expr, InsertSource, Statement};
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::schema::Table;
@@ -125,25 +124,4 @@ async fn fetch_for_clauses(
         update.filter = filter;
     }
     Ok(Rc::new(statement_fragment(write, statement)?))
-}
-
-/// Runs a write over known input rows, in the form that its key query returns. The caller fires its target's triggers.
-pub(crate) async fn write_selected_rows(
-    backend: &mut Backend,
-    write: &Prepared,
-    rows: Vec<Vec<Datum>>,
-    params: &[Datum],
-    deadline: Option<Instant>,
-) -> Result<WriteResult, Failure> {
-    let Some(mut statement) = write.statement().cloned().filter(|_| !rows.is_empty()) else {
-        return Ok(WriteResult::default());
-    };
-    over_rows(&mut statement, rows)?;
-    match &mut statement {
-        Statement::Insert(insert) => Arc::make_mut(&mut insert.table).triggers.clear(),
-        Statement::Update(update) => Arc::make_mut(&mut update.table).triggers.clear(),
-        Statement::Delete(delete) => Arc::make_mut(&mut delete.table).triggers.clear(),
-        _ => {}
-    }
-    run_remote_write(backend, &statement_fragment(write, statement)?, params, deadline).await
 }

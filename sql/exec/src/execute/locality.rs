@@ -4,10 +4,10 @@ use std::rc::Rc;
 
 use cairn_sql_binder::tree::Statement;
 use cairn_sql_router::placement::{Placement, StatementLocation, TableLocation, locate_tables};
-use cairn_sql_types::{Datum, SqlError};
+use cairn_sql_types::SqlError;
 
 use crate::backend::Backend;
-use crate::execute::{modify, remote_routines};
+pub use crate::compat::in_locality::*;
 use crate::failure::serialization_failure;
 use crate::plan::prepared::Prepared;
 use crate::transaction::handover::move_request;
@@ -76,11 +76,6 @@ pub fn rows_moved_error(prepared: &Prepared) -> SqlError {
     serialization_failure(message)
 }
 
-/// Returns whether `run_remote_write` runs this write, which is the same as [`writes_remote_table`].
-pub fn writes_by_key(_: &Backend, prepared: &Prepared, _: &[Datum]) -> bool {
-    writes_remote_table(prepared)
-}
-
 /// Returns whether a statement and its foreign keys involve only tables on this replica set.
 pub(crate) fn stays_on_shard(backend: &Backend, prepared: &Prepared) -> bool {
     if !backend.core.has_remote_tiers() {
@@ -89,10 +84,4 @@ pub(crate) fn stays_on_shard(backend: &Backend, prepared: &Prepared) -> bool {
     let catalog = backend.catalog();
     let mut followers = prepared.foreign_key_tables(|| catalog.clone()).iter().filter_map(|oid| catalog.table(*oid));
     !has_remote_tables(backend, prepared) && followers.all(|table| table.clusters.is_empty())
-}
-
-/// Returns whether a write involves remote tables, and its triggers or routines may run statements between its rows.
-pub fn needs_write_steps(backend: &Backend, prepared: &Prepared) -> bool {
-    modify::fires_triggers(backend, prepared) && !stays_on_shard(backend, prepared)
-        || writes_remote_table(prepared) && remote_routines::routine_calls(backend, prepared).may_see_writes
 }

@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::{Catalog, Oid};
-use cairn_sql_short::TriggerEvent;
 use cairn_sql_types::SqlError;
 use cairn_sql_types::kernel::Volatility;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::backend::Backend;
+pub use crate::compat::in_remote_routines::*;
 use crate::plan::prepared::Prepared;
 
 /// A session's record of the routines that run during such writes.
@@ -117,47 +117,5 @@ impl TableWatch {
                 self.table.name
             ))
             .hint("Declare the function STABLE if it need not see the statement's changes, or use an AFTER trigger."))
-    }
-}
-
-/// Orders the trigger events of foreign key actions that run before their cause. The server does not use it.
-#[derive(Debug, Default)]
-pub struct PostponedTriggers {
-    /// The BEFORE STATEMENT events that have fired.
-    started: Vec<TriggerEvent>,
-    /// The AFTER ROW events, and the AFTER STATEMENT events with transition tables.
-    rows: Vec<TriggerEvent>,
-    statements: Vec<TriggerEvent>,
-}
-
-impl PostponedTriggers {
-    /// Returns the event if it fires now.
-    pub fn admit(&mut self, mut event: TriggerEvent) -> Option<TriggerEvent> {
-        event.is_action = true;
-        let is_same = |other: &TriggerEvent| (other.table.oid, other.event) == (event.table.oid, event.event);
-        match (event.before, event.row) {
-            (true, true) => return Some(event),
-            (true, false) if self.started.iter().any(is_same) => {}
-            (true, false) => {
-                self.started.push(event.clone());
-                return Some(event);
-            }
-            (false, false) if event.transition_rows.is_none() => {
-                if !self.statements.iter().any(is_same) {
-                    self.statements.push(event);
-                }
-            }
-            (false, _) => self.rows.push(event),
-        }
-        None
-    }
-
-    /// Returns the postponed events, preceded by `own`, the AFTER STATEMENT events of the statement that caused them.
-    /// If an action changes the same table, that table's event fires only after the action's rows.
-    pub fn into_events(self, mut own: Vec<TriggerEvent>) -> impl Iterator<Item = TriggerEvent> {
-        own.retain(|own| {
-            !self.statements.iter().any(|other| (other.table.oid, other.event) == (own.table.oid, own.event))
-        });
-        own.into_iter().chain(self.rows).chain(self.statements)
     }
 }
