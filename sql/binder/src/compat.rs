@@ -1,5 +1,8 @@
 //! Former paths and names of this crate's items. New code should use the items that they point to.
 
+pub(crate) mod given_rows;
+pub(crate) mod triggered;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
