@@ -8,7 +8,7 @@ use cairn_sql_binder::utility::{Discard, TableLock, TransactionModes, Utility};
 use cairn_sql_commands::ddl::apply;
 use cairn_sql_commands::{capture, copy, databases, explain, roles, temp_tables};
 use cairn_sql_distributed::participant::savepoints;
-use cairn_sql_distributed::query::sizes::refresh_remote_sizes;
+use cairn_sql_distributed::query::sizes::analyze_remote_tables;
 use cairn_sql_distributed::transaction::coordinator::{self, ALL_ROWS_SETTING};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Severity};
@@ -480,7 +480,7 @@ async fn run_vacuum(
     Box::pin(statistics::analyze(backend, tables, deadline)).await?;
     // An unreachable replica set leaves the earlier estimates in place.
     if backend.core.has_remote_tiers()
-        && let Err(error) = Box::pin(refresh_remote_sizes(backend, deadline)).await
+        && let Err(error) = Box::pin(analyze_remote_tables(backend, tables, deadline)).await
         && error.state() == SqlState::QUERY_CANCELED
     {
         return Err(error.into());

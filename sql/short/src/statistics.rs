@@ -81,6 +81,12 @@ impl TableStatistics {
         Self { rows, engine_rows: rows, sample: None, columns, indexes }
     }
 
+    /// Describes a table of which only the number of rows is known.
+    #[doc(hidden)]
+    pub fn of_rows(rows: u64) -> Self {
+        Self { rows, engine_rows: rows, ..Self::default() }
+    }
+
     /// Adds the table's random sample, if it still describes the table.
     #[doc(hidden)]
     pub fn with_sample(mut self, slot: &SampleSlot) -> Self {

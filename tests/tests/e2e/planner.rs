@@ -149,6 +149,33 @@ fn a_partition_is_read_by_the_index_of_the_rarer_value() {
 }
 
 #[test]
+fn only_the_loading_transaction_plans_for_its_uncommitted_rows() {
+    let server = Server::start(&[]);
+    let (mut loader, mut other) = (server.connect(), server.connect());
+    loader.ok("create table t (id int primary key, s text); insert into t values (0, 'x')");
+    loader.ok("analyze t");
+    loader.ok("begin; insert into t select i, md5(i::text) from generate_series(1, 3000) i");
+    assert_eq!((estimate(&mut loader, "table t"), estimate(&mut other, "table t")), (3_001.0, 1.0));
+    loader.ok("rollback");
+    assert_eq!(estimate(&mut loader, "table t"), 1.0);
+}
+
+#[test]
+fn analyze_samples_the_shards() {
+    let server = Server::start(&["instance.cores=2", "instance.shard_per_core=on"]);
+    let mut client = server.connect();
+    client.ok(r#"create table "T" (id int primary key, a int, b int) distributed by (id) in tier cores;
+        create index by_a on "T" (a); create index by_b on "T" (b)"#);
+    client.ok(r#"insert into "T" select i, greatest(i, 500), least(i, 100) from generate_series(1, 600) i"#);
+    client.ok(r#"analyze "T""#);
+    for (a, b, index) in [(500, 5, "by_b"), (550, 100, "by_a")] {
+        let plan = client.ok(&format!(r#"explain select * from "T" where a = {a} and b = {b}"#)).text();
+        assert!(plan.contains(index), "{plan}");
+    }
+    client.ok(r#"begin; alter table "T" add c int; delete from "T"; analyze; rollback"#);
+}
+
+#[test]
 fn a_table_in_use_is_sampled_without_analyze() {
     let server = Server::start(&[]);
     let mut client = server.connect();

@@ -14,6 +14,7 @@ use cairn_sql_catalog::cumulative::RelationCounter;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_short::{SampleSlot, Statistics, TableStatistics};
 use cairn_sql_types::{SqlError, guard};
+use cairn_txn::{KeyRange, Txn, TxnId};
 use rustc_hash::FxHashMap;
 
 use crate::backend::Backend;
@@ -29,6 +30,13 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The rows from which a table gets its first sample without ANALYZE.
 const SAMPLED_ROWS_MIN: u64 = 2_000;
+
+/// The bytes of writes from which a transaction may have loaded a table, and the rows of it that are counted.
+const LOAD_BYTES_MIN: usize = 64 << 10;
+const COUNTED_ROWS_MAX: usize = 4_096;
+
+/// The transactions whose loads a table remembers.
+const LOADS_MAX: usize = 16;
 
 /// The units of guarded work for each step of sampling.
 const STEP_UNITS: usize = 1 << 16;
@@ -47,8 +55,19 @@ struct CachedTable {
     table: Oid,
     slot: Arc<SampleSlot>,
     built: Option<Built>,
+    /// The large transactions that have used the table, the latest first.
+    loads: Vec<Load>,
     next_check: Instant,
     next_sample: Instant,
+}
+
+/// What a large transaction has written to a table. Its values are not sampled, because other sessions share samples.
+struct Load {
+    txn: TxnId,
+    /// The size of the transaction when its rows were counted.
+    bytes: usize,
+    /// The statistics for this transaction, if its rows far outnumber the committed ones.
+    statistics: Option<Arc<TableStatistics>>,
 }
 
 /// Statistics, and what they were built from.
@@ -84,7 +103,15 @@ impl StatisticsCache {
         }
         let (slot, now) = (core.cumulative.instance().register_sample(&core.engines, table), core.instant());
         let (database, next_check) = (backend.database.oid, now + CHECK_INTERVAL);
-        let new = CachedTable { database, table: table.oid, slot, built: None, next_check, next_sample: now };
+        let new = CachedTable {
+            database,
+            table: table.oid,
+            slot,
+            built: None,
+            loads: Vec::new(),
+            next_check,
+            next_sample: now,
+        };
         work(tables.entry(table.space).insert_entry(new).into_mut())
     }
 }
@@ -115,6 +142,24 @@ impl CachedTable {
         statistics
     }
 
+    /// Returns the statistics for a transaction that has written most of the table's rows itself.
+    #[cold]
+    fn of_load(&mut self, txn: &Txn, table: &Table, committed: u64) -> Option<Arc<TableStatistics>> {
+        let bytes = txn.write_bytes();
+        if let Some(load) =
+            self.loads.iter().find(|load| load.txn == txn.id() && bytes.abs_diff(load.bytes) < load.bytes / 2)
+        {
+            return load.statistics.clone();
+        }
+        let rows = written_rows(txn, table);
+        // Beyond the counted rows, an update of the whole table cannot be told from a load.
+        let is_loaded = rows >= SAMPLED_ROWS_MIN && rows.min(COUNTED_ROWS_MAX as u64) > 2 * committed;
+        let statistics = is_loaded.then(|| Arc::new(TableStatistics::of_rows(committed + rows)));
+        self.loads.truncate(LOADS_MAX - 1);
+        self.loads.insert(0, Load { txn: txn.id(), bytes, statistics: statistics.clone() });
+        statistics
+    }
+
     /// Asks for a new sample if the table needs one.
     #[cold]
     fn check_sample(&mut self, backend: &Backend, table: &Arc<Table>, rows: u64, now: Instant) {
@@ -137,6 +182,14 @@ impl CachedTable {
         let (catalog, engines) = (backend.catalog(), backend.core.engines.clone());
         SampleJob { table: table.clone(), catalog, engines, slot: self.slot.clone(), changes }
     }
+}
+
+/// Estimates the rows that a transaction has written to a table. Many are assumed to make up half of its writes.
+fn written_rows(txn: &Txn, table: &Table) -> u64 {
+    let written = txn.written(table.space, KeyRange::ALL).take(COUNTED_ROWS_MAX);
+    let sizes = written.filter_map(|(key, row)| Some(key.len() + row?.len()));
+    let (rows, bytes) = sizes.fold((0usize, 0usize), |(rows, bytes), size| (rows + 1, bytes + size));
+    (if rows < COUNTED_ROWS_MAX { rows } else { rows.max(txn.write_bytes() / 2 / (bytes / rows).max(1)) }) as u64
 }
 
 /// Samples the committed rows of these tables and their partitions, or of all tables if there are none.
@@ -168,6 +221,11 @@ pub async fn analyze(backend: &Backend, named: &[Arc<Table>], deadline: Option<I
 
 impl Statistics for Backend {
     fn of(&self, table: &Arc<Table>) -> Arc<TableStatistics> {
-        self.core.statistics.with_entry(self, table, |entry| entry.statistics(self, table))
+        self.core.statistics.with_entry(self, table, |entry| {
+            let committed = entry.statistics(self, table);
+            let large =
+                self.state.active_ref().map(|active| &active.txn).filter(|txn| txn.write_bytes() >= LOAD_BYTES_MIN);
+            large.and_then(|txn| entry.of_load(txn, table, committed.row_count())).unwrap_or(committed)
+        })
     }
 }

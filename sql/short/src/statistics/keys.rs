@@ -132,20 +132,36 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn bisection_samples_a_composite_key_evenly() {
-        let (engine, space) = (ModelEngine::in_memory(), SpaceId::new(EngineCode(1), 1));
-        let rows: Vec<Key> =
-            (0..8_000u32).map(|n| [(n / 1_000).to_be_bytes(), (n % 1_000).to_be_bytes()].concat()).collect();
+    /// Samples 256 of these keys by bisection.
+    fn bisected(rows: impl Iterator<Item = Key>) -> Vec<Key> {
+        let (engine, space, rows) = (ModelEngine::in_memory(), SpaceId::new(EngineCode(1), 1), Vec::from_iter(rows));
         let mut ops = vec![Op::CreateSpace { space, options: SpaceOptions::default() }];
         ops.extend(rows.iter().map(|key| Op::Put { space, key, value: &[] }));
-        engine
-            .apply(&ops, Stamp { at: Timestamp(1), index: LogIndex(1), watermark: Timestamp::ZERO })
-            .expect("a valid batch");
+        let stamp = Stamp { at: Timestamp(1), index: LogIndex(1), watermark: Timestamp::ZERO };
+        engine.apply(&ops, stamp).expect("a valid batch");
         let sampler = KeySampler { engine: &engine, space, is_wanted: &|| true };
-        let keys = sampler.by_bisection(256, &mut SimRng::new(1)).expect("a sample");
+        sampler.by_bisection(256, &mut SimRng::new(1)).expect("a sample")
+    }
+
+    #[test]
+    fn bisection_samples_a_composite_key_evenly() {
+        let keys = bisected((0..8_000u32).map(|n| [(n / 1_000).to_be_bytes(), (n % 1_000).to_be_bytes()].concat()));
         for group in 0..8 {
             assert_eq!(keys.iter().filter(|key| key[3] == group).count(), 32, "group {group}");
         }
+    }
+
+    #[test]
+    fn bisection_samples_random_keys_evenly() {
+        let mut rng = SimRng::new(2);
+        let keys = bisected((0..8_000).map(|_| rng.next_u64().to_be_bytes().to_vec()));
+        assert_eq!(keys.len(), 256);
+        assert!((60..=68).contains(&keys.iter().filter(|key| key[0] < 64).count()));
+    }
+
+    #[test]
+    fn bisection_ends_on_few_keys_that_extend_each_other() {
+        assert_eq!(bisected((1..=20).map(|length| vec![0; length])).len(), 20);
+        assert!(bisected(std::iter::empty()).is_empty());
     }
 }
