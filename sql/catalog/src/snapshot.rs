@@ -55,8 +55,22 @@ pub struct Catalog {
     pub(crate) past_access: Option<Arc<crate::past_privileges::PastAccess>>,
     pub(crate) routines: Routines,
     pub(crate) publications: Vec<Arc<crate::publication::Publication>>,
-    /// If set, iteration returns only these relations. Lookups still find all.
-    listed: Option<Arc<[Oid]>>,
+    pub(crate) listed: ListedObjects,
+}
+
+/// The objects to which [`Catalog::only`] has restricted iteration and the system relations. Lookups still find all.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ListedObjects(Option<Arc<[Oid]>>);
+
+impl ListedObjects {
+    /// Returns the objects, or `None` if all are listed.
+    pub(crate) fn objects(&self) -> Option<&[Oid]> {
+        self.0.as_deref()
+    }
+
+    pub(crate) fn contains(&self, object: Oid) -> bool {
+        self.objects().is_none_or(|listed| listed.contains(&object))
+    }
 }
 
 impl Catalog {
@@ -356,8 +370,8 @@ impl Catalog {
 
     /// Returns all listed relations, in no particular order.
     pub fn relations(&self) -> impl Iterator<Item = &Relation> {
-        let all = self.listed.is_none().then(|| self.relations.values());
-        let some = self.listed.iter().flat_map(|listed| listed.iter());
+        let all = self.listed.objects().is_none().then(|| self.relations.values());
+        let some = self.listed.objects().into_iter().flatten();
         all.into_iter().flatten().chain(some.filter_map(|oid| self.relations.get(oid)))
     }
 
@@ -366,20 +380,10 @@ impl Catalog {
         self.relations.values()
     }
 
-    /// Returns the objects to which [`Self::only`] has restricted the system relations.
-    pub(crate) fn listed(&self) -> Option<&[Oid]> {
-        self.listed.as_deref()
-    }
-
-    /// Returns whether the system relations include the rows of this object.
-    pub(crate) fn lists(&self, object: Oid) -> bool {
-        self.listed().is_none_or(|listed| listed.contains(&object))
-    }
-
     /// Returns a copy that lists only these objects, for system queries that are restricted to them.
     #[must_use]
     pub fn only(&self, relations: Vec<Oid>) -> Self {
-        Self { listed: Some(relations.into()), ..self.clone() }
+        Self { listed: ListedObjects(Some(relations.into())), ..self.clone() }
     }
 
     /// Assigns a version that no other catalog in this process has had. Incrementing would be wrong: an aborted change

@@ -54,7 +54,7 @@ pub(super) fn constraints(catalog: &Catalog) -> Vec<Vec<Datum>> {
         }
     }
     // The constraints of domains have `conrelid` 0.
-    if catalog.lists(Oid(0)) {
+    if catalog.listed.contains(Oid(0)) {
         super::user_types::constraints(catalog, &mut rows);
     }
     rows

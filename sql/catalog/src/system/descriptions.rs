@@ -15,7 +15,8 @@ fn is_shared(class: Oid) -> bool {
 
 /// pg_description
 pub(super) fn of_objects(catalog: &Catalog) -> Vec<Vec<Datum>> {
-    let comments = catalog.comments.of_objects(catalog.listed()).filter(|(subject, _)| !is_shared(subject.class));
+    let comments =
+        catalog.comments.of_objects(catalog.listed.objects()).filter(|(subject, _)| !is_shared(subject.class));
     let row = comments.map(|(subject, text)| {
         Row::of(&PG_DESCRIPTION)
             .set("objoid", subject.object)
@@ -24,7 +25,7 @@ pub(super) fn of_objects(catalog: &Catalog) -> Vec<Vec<Datum>> {
             .set("description", &**text)
             .done()
     });
-    let built_in = entries_of(built_in(), catalog.listed()).map(|((class, object), text)| {
+    let built_in = entries_of(built_in(), catalog.listed.objects()).map(|((class, object), text)| {
         Row::of(&PG_DESCRIPTION).set("objoid", *object).set("classoid", *class).set("description", *text).done()
     });
     row.chain(built_in).collect()

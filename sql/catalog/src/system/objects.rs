@@ -25,7 +25,7 @@ pub(super) fn namespaces(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
             .set("nspacl", acl(&catalog.acl(class::SCHEMA, schema.oid), facts))
             .done()
     };
-    catalog.schemas().filter(|schema| catalog.lists(schema.oid)).map(row).collect()
+    catalog.schemas().filter(|schema| catalog.listed.contains(schema.oid)).map(row).collect()
 }
 
 /// Returns an object's ACL, or NULL if it has the default privileges.
@@ -63,7 +63,7 @@ pub(super) fn collations(catalog: &Catalog) -> Vec<Vec<Datum>> {
             None => row.set("collcollate", &*collation.collate).set("collctype", &*collation.ctype).done(),
         }
     };
-    catalog.collations().filter(|collation| catalog.lists(Oid(collation.oid))).map(row).collect()
+    catalog.collations().filter(|collation| catalog.listed.contains(Oid(collation.oid))).map(row).collect()
 }
 
 /// pg_tablespace

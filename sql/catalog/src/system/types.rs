@@ -22,7 +22,10 @@ use crate::snapshot::Catalog;
 pub(super) fn types(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
     let mut rows = Vec::new();
     for info in scalar_types() {
-        for ty in [Some(info.id), info.id.array()].into_iter().flatten().filter(|ty| catalog.lists(object_of_type(*ty)))
+        for ty in [Some(info.id), info.id.array()]
+            .into_iter()
+            .flatten()
+            .filter(|ty| catalog.listed.contains(object_of_type(*ty)))
         {
             // Skip the types of extensions that have not been created.
             let schema = catalog.extension_schema(info.id.extension());

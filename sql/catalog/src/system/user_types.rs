@@ -47,7 +47,7 @@ pub(super) fn types(catalog: &Catalog, facts: &Facts, rows: &mut Vec<Vec<Datum>>
 }
 
 fn listed_types(catalog: &Catalog) -> impl Iterator<Item = &UserType> {
-    catalog.user_types().map(|ty| &**ty).filter(move |ty| catalog.lists(relation_of(ty.id)))
+    catalog.user_types().map(|ty| &**ty).filter(move |ty| catalog.listed.contains(relation_of(ty.id)))
 }
 
 /// Returns the OID of a composite type's entry in pg_class.
