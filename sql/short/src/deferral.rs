@@ -104,7 +104,7 @@ impl Deferrals {
     /// Returns the next pending check. Unless `at_end` is set, constraints that are still deferred are skipped.
     pub fn next_due(&self, at_end: bool) -> Option<Due> {
         let Deferrals::Own(own) = self else { return None };
-        own.due.iter().find(|due| at_end || !own.is_deferred(due.constraint, due.declared)).copied()
+        own.due.iter().find(|due| at_end || !self.is_deferred(due.constraint, due.declared)).copied()
     }
 
     /// Removes a check that has passed.

@@ -1,7 +1,9 @@
 //! Buffers that are reused across statements.
 
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
+use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::cumulative::CoreStatistics;
 use cairn_sql_types::Datum;
 use cairn_txn::ReadView;
@@ -42,6 +44,8 @@ pub(crate) struct WriteBuffers {
     pub(crate) found: Vec<u8>,
     pub(crate) values: Vec<Datum>,
     pub(crate) changes: Vec<(usize, Datum)>,
+    /// See [`Scratch::begin_batches`].
+    pub(crate) batched_table: Weak<Oid>,
     pub(crate) key_watches: KeyWatches,
     pub(crate) capture: crate::capture::CaptureCache,
 }
@@ -62,6 +66,15 @@ impl Scratch {
     /// Returns whether a statement is suspended, so that executing its plan resumes it.
     pub fn can_resume(&self) -> bool {
         self.execution.is_some()
+    }
+
+    /// Declares that one statement inserts into a table in batches, for as long as the result exists. A row may
+    /// reference one of a later batch, so the caller must run the pending constraint checks after the last.
+    #[doc(hidden)]
+    pub fn begin_batches(&mut self, table: Oid) -> Rc<Oid> {
+        let table = Rc::new(table);
+        self.write.batched_table = Rc::downgrade(&table);
+        table
     }
 
     /// Discards the suspended statement. Call this before a new statement and before a restart.

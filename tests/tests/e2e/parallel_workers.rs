@@ -98,3 +98,24 @@ fn indexes_and_constraints_cover_every_row() {
         client.ok(&attach(ROWS + 1));
     }
 }
+
+#[test]
+fn a_copied_row_can_reference_one_of_a_later_batch() {
+    let server = Server::start(&["instance.transaction.memory=1M"]);
+    let mut client = connect(&server);
+    client.ok("create table plain (id int primary key, up int references plain, pad text);
+        create table large (id int primary key, up int references large, pad text) using vinyl;
+        create table parted (id int primary key, up int references parted, pad text) partition by range (id);
+        create table low partition of parted for values from (0) to (700); create table high partition of parted default");
+    for (table, pad) in [("plain", 1), ("large", 800), ("parted", 1)] {
+        let input = |rows: usize| (1..=rows).map(|id| format!("{id}\t2000\t{id:0pad$}\n")).collect::<Vec<_>>().concat();
+        let copy = format!("copy {table} from stdin");
+        client.ok("begin; set constraints all deferred");
+        assert_eq!(client.run_copy(&copy, Some(&input(1_999))).1.expect("a missing row").code, "23503", "{table}");
+        client.ok("rollback; begin");
+        assert_eq!(client.err(&format!("insert into {table} values (1, 2)")), "23503", "{table}");
+        client.ok("rollback");
+        assert!(client.run_copy(&copy, Some(&input(2_000))).1.is_none(), "{table}");
+        assert_eq!(client.ok(&format!("select count(*) from {table}")).value(), "2000");
+    }
+}

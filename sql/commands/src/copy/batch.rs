@@ -7,6 +7,7 @@ use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::execute::bulk_load;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::tag::Tag;
+use cairn_sql_exec::transaction::deferred::check_pending_constraints;
 use cairn_sql_short::Stop;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 
@@ -68,6 +69,19 @@ pub(crate) async fn insert_batch(
 pub(super) fn begin_batch(backend: &mut Backend) -> Result<(), SqlError> {
     let pending = backend.remote.has_unchecked_changes(backend).then(|| backend.remote.suspend_statement(backend));
     backend.begin_statement()?;
+    if let Some(pending) = pending {
+        backend.remote.continue_statement(backend, pending);
+    }
+    Ok(())
+}
+
+/// Checks a self-referencing foreign key again, if a batch has referenced a row that did not exist yet.
+pub(super) async fn check_forward_references(backend: &mut Backend, deadline: Option<Instant>) -> Result<(), Failure> {
+    if backend.state.active_ref().is_none_or(|active| active.deferrals.next_due(false).is_none()) {
+        return Ok(());
+    }
+    let pending = backend.remote.has_unchecked_changes(backend).then(|| backend.remote.suspend_statement(backend));
+    check_pending_constraints(backend, false, deadline).await?;
     if let Some(pending) = pending {
         backend.remote.continue_statement(backend, pending);
     }

@@ -17,8 +17,8 @@ use std::time::Instant;
 
 use cairn_sql_binder::tree::{Expr, RelId, Statement};
 use cairn_sql_binder::utility::{Copy, CopyFormat, CopySource, Utility};
-use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::schema::{Column, Table};
+use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::Client;
 use cairn_sql_exec::client_ref::ClientRef;
@@ -100,6 +100,7 @@ pub async fn run_copy(
             }
         }
     };
+    Box::pin(batch::check_forward_references(backend, deadline)).await?;
     Box::pin(computed::mark_populated(backend, copy, deadline, client)).await?;
     backend.end_statement(deadline, client).await?;
     Ok(Completed::Tag(tag))
@@ -141,6 +142,8 @@ pub(crate) struct CopyTarget {
     insertion: Insertion,
     /// The number of rows that triggers have skipped.
     skipped: u64,
+    /// Postpones the checks of references to rows of later batches.
+    _batches: Option<Rc<Oid>>,
 }
 
 impl CopyTarget {
@@ -167,6 +170,8 @@ pub(crate) fn copy_target(
 ) -> Result<CopyTarget, SqlError> {
     let plan = copy_plan(backend, table, columns, filter, &backend.catalog())?;
     let (prepared, insertion) = (prepared.clone(), Insertion::choose(backend, table, &plan));
+    let has_batches = !matches!(insertion, Insertion::AtEnd { .. }) && table.clusters.is_empty();
+    let batches = has_batches.then(|| backend.run_on_core(|exec, _| exec.scratch.begin_batches(table.oid), &[]));
     let types = columns.iter().map(|column| table.columns[*column].ty).collect();
     let (table, columns, filter) = (table.clone(), columns.to_vec(), filter.cloned());
     Ok(CopyTarget {
@@ -179,6 +184,7 @@ pub(crate) fn copy_target(
         prepared,
         insertion,
         skipped: 0,
+        _batches: batches,
     })
 }
 

@@ -202,6 +202,10 @@ impl Writer<'_> {
                 let reference = &self.schema.tables[*table].parents[*parent];
                 match self.parent_exists(&reference.parent, reference.which, key, buffers)? {
                     true => Ok(()),
+                    false if self.may_get_parent_later(*table, reference.parent.table.oid, buffers) => {
+                        self.defer_check(*table, reference.key.oid, Deferral::Never, DueReason::Refers);
+                        Ok(())
+                    }
                     false => Err(self.no_parent(*table, *parent, values).into()),
                 }
             }
@@ -210,6 +214,13 @@ impl Writer<'_> {
             Event::Placeholder => Ok(()),
             Event::Child(_) | Event::Triggers(_) => Err(SqlError::internal("queued event is not a check").into()),
         }
+    }
+
+    /// Returns whether a table references itself through `parent`, and the statement inserts into it in batches.
+    fn may_get_parent_later(&self, table: usize, parent: Oid, buffers: &WriteBuffers) -> bool {
+        let own = &self.shape(table).table;
+        let is_within = |oid: Oid| own.oid == oid || self.catalog.ancestors(own).any(|ancestor| ancestor.oid == oid);
+        buffers.batched_table.upgrade().is_some_and(|batched| is_within(*batched)) && is_within(parent)
     }
 
     pub(super) fn parent_exists(
