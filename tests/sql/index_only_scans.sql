@@ -46,3 +46,18 @@ CREATE TABLE word (spelling text PRIMARY KEY, uses int);
 CREATE INDEX ON word (spelling COLLATE "de-x-icu", uses);
 INSERT INTO word VALUES ('Zebra', 1), ('Äpfel', 2), ('apfel', 3), ('Birne', NULL);
 SELECT spelling, uses FROM word ORDER BY spelling COLLATE "de-x-icu" LIMIT 3;
+-- Partitions, one with another order of columns. Writes and system columns need the row's key.
+-- all in one place
+CREATE TABLE visit (day int NOT NULL, member text, ms int NOT NULL) PARTITION BY RANGE (day);
+CREATE TABLE early PARTITION OF visit FOR VALUES FROM (0) TO (5);
+CREATE TABLE late (ms int NOT NULL, member text, day int NOT NULL);
+ALTER TABLE visit ATTACH PARTITION late DEFAULT;
+CREATE INDEX ON visit (member, day);
+INSERT INTO visit SELECT i % 10, 'm' || i % 43, i FROM generate_series(1, 400) i;
+SELECT member, day FROM visit ORDER BY member DESC, day DESC LIMIT 7;
+SELECT count(*), sum(day) FROM visit WHERE member = 'm7';
+SELECT day FROM visit WHERE member = 'm7' AND ms > 100 ORDER BY day;
+SELECT tableoid::regclass, day FROM visit WHERE member = 'm7' ORDER BY day;
+UPDATE visit SET day = 9 - day WHERE member = 'm7';
+DELETE FROM visit WHERE member = 'm8';
+SELECT count(*), sum(day), sum(ms) FROM visit;

@@ -11,7 +11,7 @@ use cairn_sql_types::SqlError;
 use rustc_hash::FxHashMap;
 
 use super::grouping::sort_column;
-use super::table::ScannedTable;
+use super::table::{ScannedTable, covers, decoded_parts};
 use super::{Builder, Stream};
 use crate::catalog_context;
 use crate::exec::Node;
@@ -57,8 +57,13 @@ impl BranchTemplate {
         builder.aliases.retain(|((own, _), _)| *own != rel);
 
         let columns = usage.columns.clone().filter(|_| map.is_identity());
-        let usage = OnceLock::from(RowUsage { columns, skips_locked: usage.skips_locked, ..RowUsage::default() });
-        let target = Arc::new(ScanTarget { shape, output: self.register, usage });
+        let mut own = RowUsage { columns, skips_locked: usage.skips_locked, ..RowUsage::default() };
+        if let (Method::Index(scan), Some(read)) = (&path.method, usage.read.as_deref().map(|read| map.positions(read)))
+        {
+            own.is_index_only = covers(&shape, scan.index, &read);
+            own.decoded_parts = decoded_parts(&shape, Some(scan.index), &read);
+        }
+        let target = Arc::new(ScanTarget { shape, output: self.register, usage: OnceLock::from(own) });
         let scan = builder.access(&target, "", &path.method, self.may_stop && path.is_sorted).map_err(refused)?;
         let tested = (0..conditions.len()).filter(|at| self.conditions[*at].1 && !path.enforced.contains(at));
         let mut tested: Vec<&Expr> = tested.map(|at| &conditions[at]).collect();

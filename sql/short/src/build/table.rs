@@ -152,19 +152,24 @@ impl Builder<'_> {
             let (shape, read) = (&*target.shape, &columns[target.output]);
             let is_index_only = lock.is_none() && index.is_some_and(|index| covers(shape, index, read));
             index_only.extend(is_index_only.then_some(target.output));
-            let used = |parts: &[KeyPart]| {
-                parts.iter().rposition(|part| read.contains(&part.column)).map_or(0, |last| last + 1)
-            };
             target.usage.get_or_init(|| RowUsage {
                 is_index_only,
                 is_key_only: lock.is_none() && has_columns(shape.key.iter(), read),
-                decoded_parts: (used(&shape.key), index.map_or(0, |index| used(shape.parts(index)))),
+                decoded_parts: decoded_parts(shape, *index, read),
+                read: lock.is_none().then(|| read.clone()),
                 columns: column_read_set(shape, read.iter().copied()).filter(|_| lock.is_none()),
                 skips_locked: *lock == Some(LockWait::SkipLocked),
             });
         }
         index_only
     }
+}
+
+/// Computes [`RowUsage::decoded_parts`].
+pub(super) fn decoded_parts(shape: &TableShape, index: Option<IndexRef>, read: &[usize]) -> (usize, usize) {
+    let used =
+        |parts: &[KeyPart]| parts.iter().rposition(|part| read.contains(&part.column)).map_or(0, |last| last + 1);
+    (used(&shape.key), index.map_or(0, |index| used(shape.parts(index))))
 }
 
 /// Returns whether these columns can be decoded from the entries of a secondary index.

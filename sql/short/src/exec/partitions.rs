@@ -168,13 +168,20 @@ impl Running {
         if !self.operator.next(cx)? {
             return Ok(false);
         }
-        let Source::Row { key, row, .. } = cx.state.registers[register].source() else {
-            return Err(SqlError::internal("scanned row has no key").into());
-        };
         self.key.clear();
-        self.key.extend_from_slice(key);
+        match cx.state.registers[register].source() {
+            Source::Row { key, row, .. } => {
+                self.key.extend_from_slice(key);
+                map.convert(row, &mut self.row)?;
+            }
+            // An index-only scan, whose consumers do not read the key.
+            Source::Values(values) => {
+                self.row.clear();
+                map.parent.layout.encode(&map.to_parent(values.to_vec()), &mut self.row).map_err(SqlError::from)?;
+            }
+            Source::Empty => return Err(SqlError::internal("scan of a partition returned no row").into()),
+        }
         append_partition(&mut self.key, map.partition.oid);
-        map.convert(row, &mut self.row)?;
         Ok(true)
     }
 }

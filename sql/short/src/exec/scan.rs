@@ -72,6 +72,8 @@ pub(crate) struct RowUsage {
     pub(crate) is_key_only: bool,
     /// For an index-only scan, the numbers of leading primary key parts and index parts that include all used columns.
     pub(crate) decoded_parts: (usize, usize),
+    /// The used columns, unless the rows are locked.
+    pub(crate) read: Option<Vec<usize>>,
     /// The columns of a looked-up row that enter the read set; `None` means the whole row.
     pub(crate) columns: Option<Arc<dyn ColumnReadSet>>,
     /// Whether the rows are locked with SKIP LOCKED, so that the scan does not enter the read set.
