@@ -10,7 +10,8 @@ use std::sync::Arc;
 use cairn_sql_binder::tree::{Expr, Statement};
 use cairn_sql_binder::utility::{Copy, CopySource, Discard, Utility};
 use cairn_sql_binder::{Flags, TableUse};
-use cairn_sql_catalog::schema::{Column, Relation, Table};
+use cairn_sql_catalog::schema::{Column, ForeignKey, Relation, Table};
+use cairn_sql_catalog::trigger::Event;
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::execute::modify;
@@ -19,6 +20,7 @@ use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_parser::lexer::token::TokenKind;
 use cairn_sql_parser::lexer::tokenize;
 use cairn_sql_router::compiled::Target;
+use cairn_sql_short::distributed::keys::operator_runs;
 use cairn_sql_types::Datum;
 
 use crate::query::local_route::local_target;
@@ -47,7 +49,27 @@ pub enum Admission {
 
 /// Classifies a statement that is bound to the current catalog.
 pub fn admission(backend: &mut Backend, prepared: &Prepared) -> Admission {
+    if !backend.core.can_delegate_keys() && may_delegate_keys(&backend.catalog(), prepared) {
+        return Admission::HandOver;
+    }
     *prepared.attachment(|| classify(backend, prepared))
+}
+
+/// Returns whether the Write operator may take a foreign key over from a shard. COPY cannot be handed over once its
+/// triggers turn out to do so.
+#[cold]
+fn may_delegate_keys(catalog: &Catalog, prepared: &Prepared) -> bool {
+    let is_copy = matches!(prepared.statement(), Some(Statement::Utility(own)) if matches!(**own, Utility::Copy(_)));
+    let is_delegated = |child: &Table, key: &ForeignKey| {
+        let by_operator = |event| operator_runs(catalog, child, key, event);
+        !key.apart && (key.target == child.oid || by_operator(Event::Delete) || by_operator(Event::Update))
+    };
+    let mut written = prepared.tables().iter().filter(|used| used.write).filter_map(|used| catalog.table(used.table));
+    written.any(|table| {
+        let mut followers = catalog.followers(table, |_| true).into_iter().filter_map(|oid| catalog.table(oid));
+        is_copy && !table.triggers.is_empty()
+            || followers.any(|child| child.foreign_keys.iter().any(|key| is_delegated(child, key)))
+    })
 }
 
 /// Returns the only shard that has the rows which a statement names.

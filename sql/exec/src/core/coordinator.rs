@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cairn_base::LogIndex;
@@ -101,6 +102,13 @@ impl Core {
         self.coordinator.as_ref().is_none_or(|state| {
             state.cache.has_lease(&*self.clock) && state.loaded.get() == Some(state.cache.generation())
         })
+    }
+
+    /// Returns `false` during a rolling upgrade, while the catalog leader and perhaps some shards run release 0.2.0.
+    #[doc(hidden)]
+    #[inline]
+    pub fn can_delegate_keys(&self) -> bool {
+        self.catalog_cache().is_none_or(|cache| !cache.lacks_delegation.load(Ordering::SeqCst))
     }
 
     /// Loads the catalog if it has changed. Returns `false` while the cache is revoked or has no lease.

@@ -1,6 +1,6 @@
 //! The catalog cache that the coordinators of one process share. One task feeds it: the grantor, or the lease holder.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cairn_base::Timestamp;
@@ -37,6 +37,8 @@ pub(crate) struct CatalogCache {
     pub(crate) lapses: AtomicU64,
     /// The grantor's version that was applied last.
     pub(crate) version: AtomicU64,
+    /// Whether some shard may not know `cairn.delegated_keys`.
+    pub(crate) lacks_delegation: AtomicBool,
     /// Signals the sessions that the cache may have become usable.
     pub(crate) renewed: Notify,
     pub(crate) locks: LockLists,

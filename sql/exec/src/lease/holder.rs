@@ -146,6 +146,7 @@ impl LeaseHolder {
         if has_lapsed {
             cache.lapses.fetch_add(1, Ordering::SeqCst);
         }
+        cache.lacks_delegation.store(!update.delegates_keys, Ordering::SeqCst);
         // The catalog changes before its tables reopen, and both before the lease begins.
         cache.set(link.catalog.borrow().clone().filter(|_| !update.is_revoked));
         let is_new = cache.version.swap(update.version, Ordering::SeqCst) != update.version;

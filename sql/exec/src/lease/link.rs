@@ -159,6 +159,6 @@ impl Link {
             grantor.ledger.borrow_mut().grant(&self.holder, self.core.monotonic_nanos());
         }
         let (version, closed) = (grantor.version(), grantor.closed_tables());
-        Ok(Update { version, grants, is_revoked, closed, catalog, replies: self.replies.take() })
+        Ok(Update { version, grants, is_revoked, closed, catalog, replies: self.replies.take(), delegates_keys: true })
     }
 }

@@ -39,6 +39,9 @@ pub(super) struct Update {
     pub(super) closed: BTreeSet<TableId>,
     pub(super) catalog: Option<CatalogDelta>,
     pub(super) replies: Vec<Reply>,
+    /// All shards know `cairn.delegated_keys`, because they are upgraded before the grantor. Release 0.2.0 omits this.
+    #[serde(default)]
+    pub(super) delegates_keys: bool,
 }
 
 /// The number of a request, and its result.
