@@ -166,3 +166,18 @@ fn explain_analyze_enforces_the_keys_to_a_local_table() {
     client.ok("explain analyze delete from parent where id > 2");
     assert_eq!(client.ok(CHILDREN).value(), "1 2");
 }
+
+#[test]
+fn a_large_copy_with_after_triggers_is_inserted_in_parts() {
+    let server = start();
+    let mut client = server.connect();
+    client
+        .ok(&format!("create table wide (id int primary key, body text) {SHARDED}; create table seen (id int, n int)"));
+    client.ok("create function look() returns trigger language plpgsql as
+        'begin insert into seen select new.id, count(*) from wide; return null; end'");
+    client
+        .ok("create trigger look after insert on wide for each row when (new.id in (1, 2000)) execute function look()");
+    let rows: String = (1..=2000).map(|id| format!("{id}\t{}\n", "x".repeat(3000))).collect();
+    assert_eq!(client.run_copy("copy wide from stdin", Some(&rows)).1, None);
+    assert_eq!(client.ok("select id, n = 2000 from seen order by id").text(), "1,f;2000,t");
+}

@@ -17,6 +17,9 @@ use crate::copy::CopyTarget;
 /// The maximum memory of the collected rows.
 const COLLECTED_BYTES_MAX: usize = 2 << 30;
 
+/// The memory above which the collected rows of a remote table are inserted, if it has only plain row triggers.
+const PART_BYTES: usize = 4 << 20;
+
 /// How COPY FROM inserts its rows.
 pub(crate) enum Insertion {
     /// No nested statement runs, so this module is not involved.
@@ -24,8 +27,8 @@ pub(crate) enum Insertion {
     /// Each batch is one execution. Only routine calls and BEFORE ROW or INSTEAD OF triggers run.
     ByBatch,
     /// The rows are collected and inserted by one execution, because AFTER and statement triggers fire once for the
-    /// whole input.
-    AtEnd { rows: Vec<Vec<Datum>>, bytes: usize },
+    /// whole input. With `in_parts`, they fire for every [`PART_BYTES`] of it.
+    AtEnd { rows: Vec<Vec<Datum>>, bytes: usize, in_parts: bool },
 }
 
 impl Insertion {
@@ -40,7 +43,9 @@ impl Insertion {
             .filter(|trigger| trigger.fires(Event::Insert, replica))
             .collect();
         if triggers.iter().any(|trigger| !(trigger.before && trigger.row)) {
-            return Self::AtEnd { rows: Vec::new(), bytes: 0 };
+            let in_parts =
+                !table.clusters.is_empty() && triggers.iter().all(|own| own.row && !own.has_transition_tables());
+            return Self::AtEnd { rows: Vec::new(), bytes: 0, in_parts };
         }
         if !triggers.is_empty() || table.has_instead_triggers() || plan.calls_routines() {
             Self::ByBatch
@@ -58,15 +63,20 @@ pub(super) async fn insert_batch(
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
     match &mut target.insertion {
-        Insertion::AtEnd { rows, bytes } => {
+        Insertion::AtEnd { rows, bytes, in_parts } => {
             *bytes += CopyPlan::bytes_of(batch);
-            if *bytes > COLLECTED_BYTES_MAX {
+            if *bytes > COLLECTED_BYTES_MAX && !*in_parts {
                 let message = "COPY input is too large for a table with AFTER or statement triggers";
                 let error = SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
                     .detail(format!("Its rows need more than {COLLECTED_BYTES_MAX} bytes of memory."));
                 return Err(error.hint("Split the input, or disable the triggers.").into());
             }
             rows.extend_from_slice(batch);
+            if *in_parts && *bytes > PART_BYTES {
+                let part = std::mem::take(rows);
+                *bytes = 0;
+                run_insertion(backend, target, part, deadline).await?;
+            }
         }
         Insertion::Direct | Insertion::ByBatch => {
             run_insertion(backend, target, batch.to_vec(), deadline).await?;
