@@ -25,6 +25,12 @@ impl Session {
         Backend::open(core.inner.clone(), info).map(|backend| Self { backend })
     }
 
+    /// Returns the backend, for tests of the lower crates' interfaces.
+    #[doc(hidden)]
+    pub fn backend_mut(&mut self) -> &mut Backend {
+        &mut self.backend
+    }
+
     /// Returns whether the client is a coordinator, which needs the causes of errors.
     #[doc(hidden)]
     pub fn serves_coordinator(&self) -> bool {

@@ -12,6 +12,7 @@ mod leases;
 mod leaving;
 mod migration;
 mod moving_statement;
+mod released_writes;
 mod replaced;
 mod seeds;
 mod snapshot_rules;
