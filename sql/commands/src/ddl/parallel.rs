@@ -64,6 +64,9 @@ struct Driver {
 
 impl Driver {
     async fn run(&mut self, backend: &mut Backend, table: &Table) -> Result<(), Interruption> {
+        if self.task.needs_training() {
+            self.train(backend, table).await?;
+        }
         let (mut place, mut earlier) = (ScanPosition::default(), Vec::new());
         loop {
             let (runs, step) = self.collect_runs(backend, table, &mut place).await?;
@@ -74,6 +77,26 @@ impl Driver {
             }
             earlier = std::cmp::max(earlier, greatest);
         }
+    }
+
+    /// Samples the whole table, and stores the centroids of a vector index.
+    async fn train(&mut self, backend: &mut Backend, table: &Table) -> Result<(), Interruption> {
+        let (mut place, mut step) = (ScanPosition::default(), Step::More);
+        loop {
+            backend.yield_and_check(self.deadline).await?;
+            if step == Step::More && !self.workers.is_full() {
+                let ((rows, next), task) = (read(backend, table, &mut place, self.deadline).await?, self.task.clone());
+                self.workers
+                    .submit(rows.bytes(), move |context| task.sample(&rows, context).map(|()| Batch::default()));
+                step = next;
+            } else if self.workers.take(backend, self.deadline).await?.transpose()?.is_none() {
+                break;
+            }
+        }
+        let task = self.task.clone();
+        self.workers.submit(0, move |_| task.train());
+        let centroids = self.workers.take(backend, self.deadline).await?.transpose()?.unwrap_or_default();
+        self.apply(backend, &centroids, &[]).await
     }
 
     /// Returns the runs of the next rows, and whether more rows follow.
@@ -101,7 +124,7 @@ impl Driver {
     }
 
     async fn apply_runs(&mut self, backend: &mut Backend, runs: Runs, earlier: &[u8]) -> Result<(), Interruption> {
-        let (catalog, bytes, mut ranges) = (backend.catalog(), runs.bytes(), runs.into_ranges().into_iter());
+        let (bytes, mut ranges) = (runs.bytes(), runs.into_ranges().into_iter());
         let range_bytes = bytes / ranges.len();
         loop {
             while !self.workers.is_full()
@@ -110,11 +133,17 @@ impl Driver {
                 self.workers.submit(range_bytes, move |_| Ok(range.merge()));
             }
             let Some(entries) = self.workers.take(backend, self.deadline).await?.transpose()? else { return Ok(()) };
-            let step = |backend: &mut Backend, place: &mut ScanPosition| {
-                backend.run_ddl_step(&catalog, |mut data| self.task.apply(&mut data, &entries, earlier, place))
-            };
-            run_steps(backend, step, self.deadline).await?;
-            backend.yield_and_check(self.deadline).await?;
+            self.apply(backend, &entries, earlier).await?;
         }
+    }
+
+    async fn apply(&self, backend: &mut Backend, entries: &Batch, earlier: &[u8]) -> Result<(), Interruption> {
+        let catalog = backend.catalog();
+        let step = |backend: &mut Backend, place: &mut ScanPosition| {
+            backend.run_ddl_step(&catalog, |mut data| self.task.apply(&mut data, entries, earlier, place))
+        };
+        run_steps(backend, step, self.deadline).await?;
+        backend.yield_and_check(self.deadline).await?;
+        Ok(())
     }
 }

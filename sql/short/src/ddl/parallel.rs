@@ -23,7 +23,7 @@ use super::{BATCH_BYTES, DataContext, STEP, ScanPosition, Step, Task, guard_pare
 use crate::api::Stop;
 use crate::eval::{Code, Frame, Source, compile};
 use crate::exec::scan::PREFETCH_KEYS_MAX;
-use crate::inverted::InvertedIndex;
+use crate::inverted::{InvertedIndex, VectorBuild};
 use crate::partition::{PartitionConstraint, key_space};
 use crate::plan::references::ParentKey;
 use crate::plan::{PlanOptions, Planner, is_volatile};
@@ -44,6 +44,7 @@ pub struct ParallelTask {
 enum Work {
     Index(Box<IndexShape>),
     Inverted(Box<InvertedIndex>),
+    Vector(Box<VectorBuild>),
     ForeignKey(Box<ParentKey>),
     Check(Box<Code>),
     Partition(Box<PartitionConstraint>, Box<Catalog>),
@@ -83,7 +84,10 @@ impl ParallelTask {
         let work = match task {
             Task::FillIndex { index, .. } if index.inverted => {
                 let index = InvertedIndex::new(table, index, data.catalog);
-                (!index.is_vector()).then(|| Work::Inverted(Box::new(index)))
+                match index.is_vector() {
+                    true => VectorBuild::new(index).map(|build| Work::Vector(Box::new(build))),
+                    false => Some(Work::Inverted(Box::new(index))),
+                }
             }
             // The duplicates in a deferrable unique index have different keys.
             Task::FillIndex { index, .. } if index.is_exclusive() || !index.unique => {
@@ -110,7 +114,25 @@ impl ParallelTask {
 
     /// Returns whether an error of this task only means that the serial task must run.
     pub fn needs_serial_run(&self, error: &SqlError) -> bool {
-        !matches!(self.work, Work::Index(_) | Work::Inverted(_)) && error.state() == SqlState::CHECK_VIOLATION
+        !matches!(self.work, Work::Index(_) | Work::Inverted(_) | Work::Vector(_))
+            && error.state() == SqlState::CHECK_VIOLATION
+    }
+
+    /// Returns whether [`Self::sample`] and [`Self::train`] must precede [`Self::compute`].
+    pub fn needs_training(&self) -> bool {
+        matches!(self.work, Work::Vector(_))
+    }
+
+    /// Offers rows to the sample of a vector index. It runs on any thread.
+    pub fn sample(&self, rows: &Batch, context: &EvalContext<'_>) -> Result<(), SqlError> {
+        let (Work::Vector(build), layout) = (&self.work, &*self.table.layout) else { return Ok(()) };
+        rows.iter().try_for_each(|(key, row)| build.sample(key, &Source::Row { layout, key, row }, context))
+    }
+
+    /// Returns the centroids of a vector index, for [`Self::apply`]. It runs on any thread.
+    pub fn train(&self) -> Result<Batch, SqlError> {
+        let Work::Vector(build) = &self.work else { return Ok(Batch::default()) };
+        Ok(Batch::sorted(build.train()?.iter().map(|(key, value)| (&key[..], &value[..]))))
     }
 
     /// Checks rows, and returns their index entries or referenced keys in order. It runs on any thread.
@@ -135,6 +157,11 @@ impl ParallelTask {
                         entries.push(&entry, &[]);
                     }
                 }
+                Work::Vector(build) => {
+                    if let Some((entry, code)) = build.entry(key, &row, context)? {
+                        entries.push(&entry, &code);
+                    }
+                }
                 _ if !self.passes(&row, context, &mut entry).unwrap_or(false) => return Err(violation()),
                 _ if entry.is_empty() => {}
                 _ => entries.push(&entry, &[]),
@@ -146,7 +173,7 @@ impl ParallelTask {
     /// Returns whether a row satisfies the constraint, provided that the key appended to `referenced` exists.
     fn passes(&self, row: &Source<'_>, context: &EvalContext<'_>, referenced: &mut Vec<u8>) -> Result<bool, SqlError> {
         match &self.work {
-            Work::Index(_) | Work::Inverted(_) => Ok(true),
+            Work::Index(_) | Work::Inverted(_) | Work::Vector(_) => Ok(true),
             Work::Check(code) => {
                 let sources = [*row];
                 let value = code.eval(&Frame::new(context, &[], None).with_sources(&sources))?;
@@ -208,6 +235,7 @@ impl ParallelTask {
                 space
             }
             Work::Inverted(index) => index.index().space,
+            Work::Vector(build) => build.space(),
             Work::ForeignKey(reference) => {
                 let space =
                     key_space(data.catalog, (&*reference.parent, reference.which), key)?.ok_or_else(violation)?;

@@ -102,13 +102,13 @@ impl InvertedIndex {
         self.vector_tree().is_some()
     }
 
-    fn vector_tree(&self) -> Option<VectorTree> {
+    pub(super) fn vector_tree(&self) -> Option<VectorTree> {
         let [Some(KeyClass::Vector(metric))] = self.classes[..] else { return None };
         Some(VectorTree { space: self.shape.index.space, metric })
     }
 
     /// Returns the indexed value of a vector index, if the row has an entry.
-    fn vector(&self, row: &Source<'_>, context: &EvalContext<'_>) -> Result<Option<Datum>, SqlError> {
+    pub(super) fn vector(&self, row: &Source<'_>, context: &EvalContext<'_>) -> Result<Option<Datum>, SqlError> {
         self.covers(row, context)?.then(|| self.shape.value(self.shape.parts[0].column, row, context)).transpose()
     }
 

@@ -39,3 +39,4 @@ pub(crate) use region::{Reading, Region, RegionScan};
 pub(crate) use scan::{InvertedPlan, InvertedScan};
 pub(crate) use search::{Search, find_search};
 pub(crate) use tokens::{append_token, split_token};
+pub(crate) use vector::build::VectorBuild;

@@ -27,20 +27,28 @@ fn nearest(filter: &str, id: u32, added: &str) -> String {
     format!("select id from item where {filter} order by (v <-> (select embed({id}))) {added} limit 10")
 }
 
+fn assert_recall(client: &mut Client) {
+    let mut recalled = 0;
+    for id in 5000..5010 {
+        let (found, read) = with_rows_read(client, &nearest("true", id, ""));
+        assert!((10..100).contains(&read), "{read} rows");
+        let exact = client.ok(&nearest("true", id, "+ 0")).text();
+        recalled += found.split(';').filter(|own| exact.split(';').any(|other| other == *own)).count();
+    }
+    assert!(recalled >= 95, "{recalled} of 100");
+}
+
 #[test]
 fn an_approximate_search_finds_most_rows_and_fills_its_limit_in_order() {
     let server = Server::start(&[]);
     for engine in ENGINES {
         let (mut client, mut writer) = (create_items(&server, engine), server.connect());
         client.ok(&format!("{}; analyze item", insert(1, 3000)));
-        let mut recalled = 0;
-        for id in 5000..5010 {
-            let (found, read) = with_rows_read(&mut client, &nearest("true", id, ""));
-            assert!((10..100).contains(&read), "{read} rows");
-            let exact = client.ok(&nearest("true", id, "+ 0")).text();
-            recalled += found.split(';').filter(|own| exact.split(';').any(|other| other == *own)).count();
-        }
-        assert!(recalled >= 95, "{recalled} of 100");
+        assert_recall(&mut client);
+        // Parallel workers train another tree.
+        client.ok("insert into item values (0, null); reindex table item; delete from item where id = 0");
+        check(&server, &[], 0);
+        assert_recall(&mut client);
         // Exactly ten rows pass this filter.
         let [found, exact] = ["", "+ 0"].map(|added| client.ok(&nearest("id % 299 < 1", 7, added)).text());
         assert_eq!(found, exact);

@@ -10,21 +10,20 @@
 //! extends routes. **A row's entry is in some partition on its route.** An insert writes it to the leaf. A split moves
 //! only the transaction's own new entries, so writers neither wait for each other nor conflict.
 
+pub(super) mod build;
 mod code;
+mod kmeans;
 pub(super) mod search;
-
-use std::hash::BuildHasher;
 
 use cairn_base::SpaceId;
 use cairn_base::key::prefix_end;
+use cairn_sql_types::Datum;
 use cairn_sql_types::packed::vector::Metric;
-use cairn_sql_types::{Datum, SqlError};
 use cairn_txn::{Direction, Lock, LockMode, Shard, Txn, Wait};
-use rustc_hash::FxBuildHasher;
 
-use self::code::{Code, encode, quantize};
+use self::code::{Code, encode};
+use self::kmeans::{centroids, cluster, nearest, scatter};
 use super::region::{Reading, key_range};
-use super::tokens::damaged;
 use crate::api::Stop;
 
 /// The first byte of each kind of key.
@@ -33,9 +32,17 @@ const UNCODED: u8 = 1;
 const NULL: u8 = 2;
 pub(super) const CENTROIDS: u8 = 3;
 
-/// A leaf with this many entries is split into at most [`FANOUT`] partitions.
+/// The number of entries from which a leaf is split, and the most that a split moves.
 const SPLIT_ENTRIES: usize = 256;
-const FANOUT: usize = 32;
+const MOVED_ENTRIES_MAX: usize = 384;
+
+/// A split does not yield. To stay near a millisecond, it makes centroids with about this many elements in total, and
+/// trains each on a few codes.
+const SPLIT_ELEMENTS: usize = 6144;
+const SPLIT_FANOUT: (usize, usize) = (4, 32);
+const SPLIT_TRAINING_CODES: usize = 8;
+const SPLIT_ROUNDS: usize = 2;
+
 const DEPTH_MAX: usize = 16;
 
 /// The most bytes that precede the primary key of an entry.
@@ -43,8 +50,6 @@ pub(super) const PREFIX_BYTES_MAX: usize = 2 + DEPTH_MAX;
 
 /// One in this many inserts counts the entries of its leaf.
 const COUNT_INTERVAL: u64 = 31;
-
-const KMEANS_ROUNDS: usize = 2;
 
 /// A key and its value.
 pub(crate) type StoredEntry = (Vec<u8>, Vec<u8>);
@@ -59,42 +64,6 @@ fn uncoded_key(value: &Datum, key: &[u8]) -> Vec<u8> {
 
 fn centroids_key(path: &[u8]) -> Vec<u8> {
     [&[CENTROIDS][..], path].concat()
-}
-
-/// Parses the number of centroids and their codes.
-fn centroids(stored: &[u8]) -> Result<Vec<Code<'_>>, SqlError> {
-    let (count, codes) = stored.split_first().ok_or_else(damaged)?;
-    let length = codes.len().checked_div(usize::from(*count)).filter(|length| *length > 0).ok_or_else(damaged)?;
-    codes.chunks(length).map(Code::parse).collect()
-}
-
-/// Returns the position of the first nearest centroid.
-fn nearest(centroids: &[Code<'_>], code: Code<'_>) -> usize {
-    let distances = centroids.iter().map(|centroid| code.squared_distance(*centroid));
-    distances.enumerate().min_by(|a, b| a.1.total_cmp(&b.1)).map_or(0, |(at, _)| at)
-}
-
-/// Clusters the codes of a full leaf by Lloyd's algorithm. Returns the stored centroids, unless there is only one.
-fn cluster(codes: &[Code<'_>]) -> Result<Option<Vec<u8>>, SqlError> {
-    let dimensions = codes[0].elements().len();
-    // The first member of each cluster is chosen by a hash, because a fixed stride could follow a period of the data.
-    let seed = |at: usize| codes[(FxBuildHasher.hash_one(at) % 65_521) as usize % codes.len()];
-    let mut means: Vec<Vec<u8>> = (0..FANOUT).map(|at| quantize(&seed(at).elements().collect::<Vec<_>>())).collect();
-    means.sort_unstable();
-    means.dedup();
-    for _ in 0..KMEANS_ROUNDS {
-        let centroids = means.iter().map(|mean| Code::parse(mean)).collect::<Result<Vec<_>, _>>()?;
-        let mut sums = vec![(0.0f32, vec![0.0f32; dimensions]); means.len()];
-        for code in codes {
-            let (count, sum) = &mut sums[nearest(&centroids, *code)];
-            sum.iter_mut().zip(code.elements()).for_each(|(sum, element)| *sum += element);
-            *count += 1.0;
-        }
-        sums.retain(|(count, _)| *count > 0.0);
-        let mean = |(count, sum): &(f32, Vec<f32>)| quantize(&sum.iter().map(|sum| sum / count).collect::<Vec<_>>());
-        means = sums.iter().map(mean).collect();
-    }
-    Ok((means.len() > 1).then(|| [vec![means.len() as u8], means.concat()].concat()))
 }
 
 /// The tree of one index.
@@ -144,7 +113,7 @@ impl VectorTree {
         };
         let leaf = self.route(shard, txn, Reading::Locked, &code)?;
         shard.put_covered(txn, self.space, &entry_key(&leaf, key), &code)?;
-        if leaf.len() < DEPTH_MAX && FxBuildHasher.hash_one(key).is_multiple_of(COUNT_INTERVAL) {
+        if leaf.len() < DEPTH_MAX && scatter(key).is_multiple_of(COUNT_INTERVAL) {
             self.split_if_full(shard, txn, &leaf)?;
         }
         Ok(())
@@ -155,7 +124,7 @@ impl VectorTree {
         let (start, mut members) = (entry_key(path, &[]), Vec::new());
         let end = prefix_end(&start);
         let mut cursor = shard.scan_locked(txn, self.space, key_range(&start, end.as_deref()), Direction::Forward)?;
-        while members.len() < 2 * SPLIT_ENTRIES
+        while members.len() < MOVED_ENTRIES_MAX
             && let Some(entry) = cursor.next()?
         {
             members.push((entry.key[start.len()..].to_vec(), entry.value.to_vec()));
@@ -165,14 +134,17 @@ impl VectorTree {
 
     /// Splits a leaf, unless another transaction is splitting it.
     fn split_if_full(self, shard: &mut Shard, txn: &mut Txn, leaf: &[u8]) -> Result<(), Stop> {
-        let (members, node) = (self.members(shard, txn, leaf)?, centroids_key(leaf));
+        let (mut members, node) = (self.members(shard, txn, leaf)?, centroids_key(leaf));
         if members.len() < SPLIT_ENTRIES
             || shard.lock_constraint(txn, self.space, &node, LockMode::Update, Wait::SkipLocked)? != Lock::Granted
         {
             return Ok(());
         }
+        members.sort_by_cached_key(|(key, _)| scatter(key));
         let codes = members.iter().map(|(_, code)| Code::parse(code)).collect::<Result<Vec<_>, _>>()?;
-        let Some(stored) = cluster(&codes)? else { return Ok(()) };
+        let count = (SPLIT_ELEMENTS / codes[0].elements().len().max(1)).clamp(SPLIT_FANOUT.0, SPLIT_FANOUT.1);
+        let training = &codes[..codes.len().min(count * SPLIT_TRAINING_CODES)];
+        let Some(stored) = cluster(training, count, SPLIT_ROUNDS)? else { return Ok(()) };
         shard.put_covered(txn, self.space, &node, &stored)?;
         let (centroids, mut code) = (centroids(&stored)?, Vec::new());
         for (key, _) in &members {

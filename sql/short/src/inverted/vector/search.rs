@@ -15,7 +15,8 @@ use cairn_txn::Direction;
 use smallvec::SmallVec;
 
 use super::code::{Code, encode};
-use super::{CODED, NULL, UNCODED, VectorTree, centroids, centroids_key, entry_key};
+use super::kmeans::centroids;
+use super::{CODED, NULL, UNCODED, VectorTree, centroids_key, entry_key};
 use crate::api::{ExecContext, Stop};
 use crate::inverted::nearest::{Frontier, NULL_RANK, Queue, Rank};
 use crate::inverted::postings::RowKey;
