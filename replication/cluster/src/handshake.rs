@@ -61,6 +61,9 @@ pub(crate) struct Hello {
     /// Whether the sender's release lets every instance coordinate.
     #[serde(default)]
     pub(crate) coordinates: bool,
+    /// Whether the sender can read indexes of key format 2.
+    #[serde(default)]
+    pub(crate) reads_key_format_2: bool,
     /// Replaces `request`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) service: Option<Service>,
@@ -370,6 +373,7 @@ pub(crate) async fn dial(
         client: credentials.client,
         reads_client: true,
         coordinates: true,
+        reads_key_format_2: true,
         service: credentials.service.clone(),
         request,
         clock,

@@ -111,6 +111,7 @@ impl PeerListener {
         incoming.audit = self.replica.audit_log().and_then(|log| AuditedCommand::of(log, &request, &incoming));
         match request {
             Request::Messages(address) => {
+                self.replica.is_outdated.borrow_mut().insert(from, !incoming.hello.reads_key_format_2);
                 let source = access_sync::source(&self.identity.cluster, from);
                 let _declared =
                     incoming.hello.access.take().map(|policy| self.replica.router.access.declare(source, policy));

@@ -13,6 +13,7 @@
 mod transfer;
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -97,6 +98,8 @@ pub struct Replica {
     note: LogNote,
     pub(crate) tiers: Rc<RemoteSets>,
     pub(crate) catalog_lease: CatalogLease,
+    /// For each member that has connected, whether its release cannot read key format 2.
+    pub(crate) is_outdated: RefCell<BTreeMap<u64, bool>>,
     /// The lease as the leader's reader cores see it.
     shared_lease: RefCell<Option<Arc<SharedLease>>>,
     /// A received snapshot supersedes the engines and the log, so the replica takes no further part in Raft.
@@ -167,6 +170,7 @@ impl Replica {
             note,
             tiers,
             catalog_lease: CatalogLease::default(),
+            is_outdated: RefCell::default(),
             shared_lease: RefCell::default(),
             is_superseded: Cell::new(false),
         })
@@ -438,6 +442,11 @@ impl Replica {
         Ok(true)
     }
 
+    fn has_outdated_member(&self) -> bool {
+        let (group, is_outdated) = (self.group(), self.is_outdated.borrow());
+        group.members().present().any(|member| !member.arbiter && is_outdated.get(&member.id) == Some(&true))
+    }
+
     /// Opens the database for writing and starts to serve clients.
     fn lead(self: &Rc<Self>) -> Result<(), Error> {
         let Stage::Follower(followed) = self.stage.replace(Stage::Between) else { return Ok(()) };
@@ -446,6 +455,8 @@ impl Replica {
         let Leading { core, clients, participants, shared_lease } = leading;
         self.serving_term.set(self.group.borrow().status().term);
         lease.bind_to(&core);
+        let replica = Rc::downgrade(self);
+        core.watch_outdated_replicas(Box::new(move || replica.upgrade().is_some_and(|own| own.has_outdated_member())));
         catalog_lease::grant(self, &core, lease, self.serving_term.get())?;
         self.shared_lease.replace(shared_lease);
         crate::access_sync::maintain(self, &core);

@@ -217,6 +217,12 @@ impl Core {
         LeaseServer::new(self.inner.clone(), term, instances)
     }
 
+    /// Gives a new leader the test of whether another replica runs a release that cannot read key format 2.
+    #[doc(hidden)]
+    pub fn watch_outdated_replicas(&self, test: Box<dyn Fn() -> bool>) {
+        self.inner.has_outdated_replica.get_or_init(|| test);
+    }
+
     /// Sets the snapshot for the reader core's next statement. `schema_changed` means that DDL has committed since the
     /// last one.
     #[inline]

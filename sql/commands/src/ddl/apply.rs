@@ -185,6 +185,7 @@ pub(crate) fn try_catalog_change(
             before: &base,
             changed_relations: Vec::new(),
             bind: &bind,
+            has_outdated_replica: core.has_outdated_replica.get().is_some_and(|test| test()),
             notices: Vec::new(),
             sequences: Vec::new(),
             temporary_schema,

@@ -7,7 +7,8 @@ use cairn_sql_catalog::schema::{Deferral, Index, Table};
 use cairn_sql_catalog::spaces::engine_options;
 use cairn_sql_short::Stop;
 use cairn_sql_short::ddl::Task;
-use cairn_sql_types::SqlError;
+use cairn_sql_types::inverted::Class;
+use cairn_sql_types::{SqlError, SqlState};
 
 use crate::ddl::{DdlContext, DdlResult, stop_from_catalog_error};
 
@@ -22,8 +23,27 @@ impl DdlContext<'_> {
         let constraint = constraint.then(|| self.edit.new_oid()).transpose().map_err(stop_from_catalog_error)?;
         let sort_keys = self.catalog().sort_keys_for(table, index);
         let mut index = Index { oid, space, constraint, sort_keys, ..index.clone() };
-        index.choose_format(table);
+        self.choose_index_format(&mut index, table);
         Ok(index)
+    }
+
+    /// Chooses the format of an index that is about to be built. During a rolling upgrade, it is the one that the
+    /// earlier release would choose.
+    pub(crate) fn choose_index_format(&mut self, index: &mut Index, table: &Table) {
+        index.choose_format(table);
+        if index.key_format == 1 || !self.has_outdated_replica {
+            return;
+        }
+        let has_tokens = |class| matches!(class, Some(Class::Trigram | Class::Hstore | Class::Tsvector));
+        let is_inverted = index.inverted && index.inverted_classes(table).any(has_tokens);
+        (index.key_format, index.inverted) = (1, is_inverted);
+        if !index.has_entries() {
+            let message = format!("index \"{}\" is stored only as a definition", index.name);
+            let notice = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message)
+                .detail("A replica runs an earlier release.")
+                .hint("Run REINDEX after upgrading all instances.");
+            self.notices.push(notice);
+        }
     }
 
     pub(crate) fn create_index(&mut self, table: &Arc<Table>, index: &Index, exists: bool) -> DdlResult {

@@ -83,6 +83,8 @@ pub struct DdlContext<'a> {
     /// The relations and composite types whose name, schema or columns differ from those in `before`.
     pub(crate) changed_relations: Vec<Oid>,
     pub(crate) bind: &'a BindSettings,
+    /// Whether a replica runs a release that cannot read key format 2.
+    pub(crate) has_outdated_replica: bool,
     pub(crate) notices: Vec<SqlError>,
     /// Altered, restarted or dropped sequences, each with the OID of its previous counter. They are finalized at
     /// commit.

@@ -47,7 +47,7 @@ impl DdlContext<'_> {
             self.edit.drop_space(index.space).map_err(stop_from_catalog_error)?;
             let index = Arc::make_mut(index);
             index.space = self.edit.new_space(table.space.engine(), &options).map_err(stop_from_catalog_error)?;
-            index.choose_format(&table);
+            self.choose_index_format(index, &table);
             index.sort_keys = self.catalog().sort_keys_for(&table, index);
         }
         self.edit.mark_rewritten(&mut changed);

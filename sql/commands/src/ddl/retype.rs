@@ -57,7 +57,7 @@ impl DdlContext<'_> {
             let mut index = (*changed.indexes[at]).clone();
             index.sort_keys = self.catalog().sort_keys_for(&changed, &index);
             if index.has_entries() {
-                index.choose_format(&changed);
+                self.choose_index_format(&mut index, &changed);
             }
             changed.indexes[at] = Arc::new(index);
         }

@@ -246,6 +246,9 @@ pub struct Core {
     pub(crate) coordinator: Option<CoordinatorState>,
     /// On the catalog shard, what it has published to the other coordinators.
     pub(crate) grantor: Grantor,
+    /// On a leader, tests whether another replica runs a release that cannot read key format 2.
+    #[doc(hidden)]
+    pub has_outdated_replica: OnceCell<Box<dyn Fn() -> bool>>,
     /// The fences that this shard's participants check.
     pub(crate) fences: Fences,
     /// The catalog snapshot published to reader cores. Unset if there are none.
@@ -383,6 +386,7 @@ impl Core {
             reader: None,
             coordinator: None,
             grantor: Grantor::default(),
+            has_outdated_replica: OnceCell::new(),
             fences: Fences::default(),
             shared_snapshot: OnceCell::new(),
             random: Cell::new(seed | 1),

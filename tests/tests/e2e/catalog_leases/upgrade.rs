@@ -76,6 +76,9 @@ fn a_rolling_upgrade_loses_nothing() {
     upgrade(&mut cluster, 1, &transfers);
     lead(&cluster, 1, &transfers);
     cluster.connect(1).ok("create index on transfer (payer)");
+    cluster.connect(1).ok("create table stay (days daterange, words tsvector, exclude using gist (days with &&));
+        create index on stay using gin (words); create index on stay using spgist (days)");
+    assert_eq!(cluster.connect(1).ok("select indexname from cairn_unbuilt_index").text(), "stay_days_idx");
     leave_prepared(&mut cluster, 1);
     transfers.go_on();
     (1..3).for_each(|instance| upgrade(&mut cluster, instance, &transfers));
@@ -92,6 +95,8 @@ fn a_rolling_upgrade_loses_nothing() {
     assert_eq!(admin.ok("select count(distinct balance) from account where id > 100").value(), "1");
     admin.ok("commit prepared 'by the old release'");
     assert_eq!(admin.ok("table note").text(), "1");
+    admin.ok("reindex table stay");
+    assert_eq!(admin.ok("select count(*) from cairn_unbuilt_index").text(), "0");
 
     let mut late = cluster.another(3);
     late.set_program(old);
