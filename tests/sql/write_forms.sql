@@ -118,3 +118,7 @@ copy copied (id) from stdin;
 34
 \.
 select * from copied order by id;
+-- Locked rows count even if the query selects no column.
+select count(*) from (select from copied where id < 34 for update nowait) locked;
+with locked as (select from copied for share) select count(*) from locked;
+select exists (select from copied for update), exists (select from copied where id < 0 for update);

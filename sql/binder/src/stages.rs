@@ -24,6 +24,9 @@ use crate::writes::ConflictAction;
 /// those of the analytics executor.
 pub(crate) const SYNTHETIC_ID_BASE: u32 = 1 << 29;
 
+/// The relation that stands for rows without columns, because VALUES needs one.
+const PLACEHOLDERS: RelId = RelId(SYNTHETIC_ID_BASE - 4);
+
 impl Statement {
     /// Returns the columns of a query or of a RETURNING clause.
     pub fn returned_columns(&self) -> Option<&[OutputColumn]> {
@@ -301,8 +304,13 @@ impl Query {
 
     /// Builds a query that returns these rows.
     pub fn of_rows(columns: Vec<OutputColumn>, rows: Vec<Vec<Datum>>) -> Self {
-        if rows.is_empty() || columns.is_empty() {
+        if rows.is_empty() {
             return Query::without_rows(columns);
+        }
+        if columns.is_empty() {
+            let row = vec![Expr::Const(Datum::Bool(true), Type::plain(TypeId::BOOL))];
+            let subquery = Subquery { query: Query::of_values(vec![row; rows.len()]), outer: Vec::new() };
+            return Query::around(subquery, PLACEHOLDERS, Vec::new(), columns);
         }
         let constants = |row: Vec<Datum>| {
             row.into_iter().zip(&columns).map(|(value, column)| Expr::Const(value, column.ty)).collect()
