@@ -28,6 +28,8 @@ fn nearest(filter: &str, id: u32, added: &str) -> String {
 }
 
 fn assert_recall(client: &mut Client) {
+    // ANALYZE samples only committed rows, so it needs a transaction of its own.
+    client.ok("analyze item");
     let mut recalled = 0;
     for id in 5000..5010 {
         let (found, read) = with_rows_read(client, &nearest("true", id, ""));
@@ -43,7 +45,7 @@ fn an_approximate_search_finds_most_rows_and_fills_its_limit_in_order() {
     let server = Server::start(&[]);
     for engine in ENGINES {
         let (mut client, mut writer) = (create_items(&server, engine), server.connect());
-        client.ok(&format!("{}; analyze item", insert(1, 3000)));
+        client.ok(&insert(1, 3000));
         assert_recall(&mut client);
         // Parallel workers train another tree.
         client.ok("insert into item values (0, null); reindex table item; delete from item where id = 0");

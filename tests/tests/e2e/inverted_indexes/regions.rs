@@ -316,9 +316,9 @@ fn create_items(client: &mut Client, engine: &str) {
          from generate_series(1, 1000) i, point(i % 40, i / 40) p;
          create index on item using brin (n); create index on item using brin (m, id);
          create index on item using gist (span, net inet_ops, path, place, frame); create index on item using gin (doc);
-         create index on item using gin (title gin_trgm_ops); create index on item using hnsw (dense vector_l2_ops);
-         analyze item"
+         create index on item using gin (title gin_trgm_ops); create index on item using hnsw (dense vector_l2_ops)"
     ));
+    client.ok("analyze item");
 }
 
 /// Returns the result of a query and the number of rows of the table `item` that it has read.
