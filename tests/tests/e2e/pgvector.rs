@@ -101,7 +101,7 @@ fn a_large_table_is_searched_in_columns_and_exactly() {
         rows.sort_by_cached_key(distance);
         let expected: Vec<String> = rows[..10].iter().map(i64::to_string).collect();
         let query =
-            format!("select id from item where id % 3 < 1 order by embedding {operator} '{target:?}', id limit 10");
+            format!("select id from item where id % 3 = 0 order by embedding {operator} '{target:?}', id limit 10");
         assert_eq!(client.ok(&query).text(), expected.join(";"), "{query}");
         let plan = client.ok(&format!("explain analyze {query}")).text();
         assert!(plan.contains("Executor: analytics") && !plan.contains("Row-at-a-time"), "{plan}");

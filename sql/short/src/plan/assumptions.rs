@@ -116,7 +116,7 @@ impl<'a> Assumptions<'a> {
         let needs_params = operands.iter().any(|operand| operand.any(|part| matches!(part, Expr::Param(..))));
         let params = if needs_params { self.params } else { Some(&[][..]) };
         let selection = params.and_then(|params| subject.estimate(&codes, params, context));
-        let operands = operands.iter().map(|operand| Expr::clone(operand)).collect();
+        let operands = operands.iter().copied().cloned().collect();
         made.push(Assumption { subject, operands, codes, rows, selection: selection.clone() });
         selection
     }

@@ -12,7 +12,7 @@ use cairn_sql_types::{Datum, operators};
 use super::ShortPlan;
 use super::access::{AccessPlanner, CLOSED_RANGE, INVERTED_SEARCH, OPEN_RANGE, Restrictions};
 use super::assumptions::{Subject, is_constant};
-use super::conjunct::{equal, equality};
+use super::conjunct::equal;
 use super::cost::UNKNOWN_ROWS;
 use super::input::guess;
 use super::terms::{Term, Test};
@@ -80,7 +80,6 @@ impl AccessPlanner<'_> {
                     let sample = strict.and_then(|operand| self.column_sample(self.finder.column(operand)?.0));
                     1.0 - all(&opposite) - sample.map_or(0.0, |sample| sample.null_fraction())
                 }
-                None if equality(condition).is_some() => CLOSED_RANGE,
                 None => guess(condition),
             },
         }
