@@ -127,7 +127,7 @@ pub use mode::{Access, Isolation};
 pub use ports::{Applier, CommitLog, CommitLogError, NoApplier};
 pub use read_watermark::{ReadWatermark, SnapshotGuard};
 #[doc(hidden)]
-pub use reader_transaction::{ReaderTransaction, TableKey};
+pub use reader_transaction::{ReaderTransaction, TableLockKey};
 pub use readset::Read;
 pub use shard::{
     BulkLoadBatch, BulkLoadDraft, Commit, Decision, Draft, Encoded, ExportedSnapshot, History, HistoryError,

@@ -16,12 +16,12 @@ use crate::readset::{ReadMark, ReadSet};
 use crate::txn::Txn;
 
 /// The key whose lock is a table's lock.
-pub type TableKey = [u8; 6];
+pub type TableLockKey = [u8; 6];
 
 /// The tables on which an exclusive lock may be held or requested.
 #[derive(Debug, Default)]
 pub(crate) struct ClosedTables {
-    tables: RwLock<FxHashSet<(SpaceId, TableKey)>>,
+    tables: RwLock<FxHashSet<(SpaceId, TableLockKey)>>,
     /// Spares the reader cores the shared lock while no table is closed.
     has_any: AtomicBool,
 }
@@ -31,7 +31,7 @@ impl ClosedTables {
         !self.has_any.load(Ordering::SeqCst)
     }
 
-    pub(crate) fn update(&self, change: impl FnOnce(&mut FxHashSet<(SpaceId, TableKey)>)) {
+    pub(crate) fn update(&self, change: impl FnOnce(&mut FxHashSet<(SpaceId, TableLockKey)>)) {
         let mut tables = self.tables.write().unwrap_or_else(PoisonError::into_inner);
         change(&mut tables);
         self.has_any.store(!tables.is_empty(), Ordering::SeqCst);
@@ -52,7 +52,7 @@ pub struct ReaderTransaction {
 /// What a transaction has done on a reader core.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
-    pub(crate) tables: Vec<TableKey>,
+    pub(crate) tables: Vec<TableLockKey>,
     /// The end of the reads of the last completed statement, if there is one.
     pub(crate) completed: Option<ReadMark>,
     /// `None` under READ COMMITTED, where each statement takes its own.
@@ -78,7 +78,7 @@ impl ReaderTransaction {
     }
 
     /// Returns whether an exclusive lock on the table may be held or requested.
-    pub fn is_closed(&self, table: TableKey) -> bool {
+    pub fn is_closed(&self, table: TableLockKey) -> bool {
         !self.closed.is_empty()
             && self.closed.tables.read().unwrap_or_else(PoisonError::into_inner).contains(&(self.space, table))
     }
@@ -90,7 +90,7 @@ impl ReaderTransaction {
     }
 
     /// Recalls the session if it uses `table`, and returns the tables that the primary core must now lock for it.
-    pub(crate) fn recall_for(&self, table: TableKey) -> Vec<TableKey> {
+    pub(crate) fn recall_for(&self, table: TableLockKey) -> Vec<TableLockKey> {
         let progress = self.progress();
         match progress.tables.contains(&table) && !self.is_recalled.swap(true, Ordering::SeqCst) {
             true => progress.tables.clone(),
@@ -100,7 +100,7 @@ impl ReaderTransaction {
 
     /// Takes shared locks for a statement that runs under `guard`. Returns `false` if the statement needs the primary
     /// core, because it may have to wait or because the schema has changed since the transaction's snapshot.
-    pub fn lock_tables(&self, guard: SnapshotGuard, tables: impl Iterator<Item = TableKey>) -> bool {
+    pub fn lock_tables(&self, guard: SnapshotGuard, tables: impl Iterator<Item = TableLockKey>) -> bool {
         let mut progress = self.progress();
         if self.is_recalled() || progress.snapshot.is_some_and(|snapshot| snapshot.guard.era != guard.era) {
             return false;

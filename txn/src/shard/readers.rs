@@ -15,7 +15,7 @@ use super::Shard;
 use crate::event::Event;
 use crate::locks::{Acquired, LockManager, LockMode, Request, TxnId, Wait};
 use crate::mode::{Access, Isolation};
-use crate::reader_transaction::{ClosedTables, OpenSnapshot, ReaderTransaction, TableKey};
+use crate::reader_transaction::{ClosedTables, OpenSnapshot, ReaderTransaction, TableLockKey};
 use crate::snapshots::Snapshot;
 use crate::txn::{Registered, State, Txn};
 
@@ -98,7 +98,7 @@ impl Readers {
     }
 
     /// Returns the process ID and the table of each lock that is only listed.
-    pub fn listed_locks(shard: &Shard) -> Vec<(i32, TableKey)> {
+    pub fn listed_locks(shard: &Shard) -> Vec<(i32, TableLockKey)> {
         let mut locks = Vec::new();
         for (process, session) in shard.readers.sessions.iter().filter(|(_, it)| !it.shared.is_recalled()) {
             locks.extend(session.shared.progress().tables.iter().map(|table| (*process, *table)));
@@ -108,14 +108,14 @@ impl Readers {
 
     /// Returns the key if its lock is a table's lock.
     #[inline]
-    pub(super) fn table_of(&self, space: SpaceId, key: &[u8]) -> Option<TableKey> {
-        let table = TableKey::try_from(key).ok()?;
+    pub(super) fn table_of(&self, space: SpaceId, key: &[u8]) -> Option<TableLockKey> {
+        let table = TableLockKey::try_from(key).ok()?;
         (table.starts_with(&self.key_prefix) && self.lock_spaces.contains(&space)).then_some(table)
     }
 
     /// Must precede an exclusive request for a table.
     #[cold]
-    pub(super) fn close_table(shard: &mut Shard, space: SpaceId, table: TableKey) {
+    pub(super) fn close_table(shard: &mut Shard, space: SpaceId, table: TableLockKey) {
         let Shard { readers, locks, events, .. } = shard;
         readers.closed.update(|closed| {
             if closed.len() == closed.capacity() {
@@ -147,12 +147,12 @@ impl Readers {
     }
 }
 
-fn retain_contended(closed: &mut FxHashSet<(SpaceId, TableKey)>, locks: &LockManager) {
+fn retain_contended(closed: &mut FxHashSet<(SpaceId, TableLockKey)>, locks: &LockManager) {
     closed.retain(|(space, table)| locks.would_wait(None, *space, table, LockMode::KeyShare));
 }
 
 /// Turns listed locks into locks of the session's proxy.
-fn lock_shared(locks: &mut LockManager, events: &mut Vec<Event>, session: &mut ReaderSession, tables: &[TableKey]) {
+fn lock_shared(locks: &mut LockManager, events: &mut Vec<Event>, session: &mut ReaderSession, tables: &[TableLockKey]) {
     let (space, held) = (session.shared.space, &mut session.proxy.state_mut().locks);
     for key in tables {
         let request = Request { space, key, mode: LockMode::KeyShare, wait: Wait::NoWait, deadline: None };

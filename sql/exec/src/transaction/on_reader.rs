@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 
 use cairn_sql_catalog::spaces::table_lock_key;
 use cairn_sql_types::SqlError;
-use cairn_txn::{ReaderTransaction, Readers, SnapshotGuard, TableKey};
+use cairn_txn::{ReaderTransaction, Readers, SnapshotGuard, TableLockKey};
 
 use crate::backend::Backend;
 use crate::core::reader::retry_on_primary_error;
@@ -87,7 +87,7 @@ pub fn valid_guard(core: &Core) -> Option<SnapshotGuard> {
     reader.snapshot_guard.get().filter(|guard| reader.catalog_snapshot.tide.is_valid(*guard))
 }
 
-fn lock_keys(prepared: &Prepared) -> impl Iterator<Item = TableKey> {
+fn lock_keys(prepared: &Prepared) -> impl Iterator<Item = TableLockKey> {
     prepared.tables().iter().map(|used| table_lock_key(used.table))
 }
 
