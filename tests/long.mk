@@ -9,10 +9,13 @@ help::
 	@echo "  troubles [ROUNDS=100]         check histories while nine instances crash, pause and are replaced"
 	@echo "  handovers                     run the SQL corpus with hand-overs between cores and between instances"
 	@echo "  coordinators                  run the tests of sharded transactions at full size, with 200 kills"
+	@echo "  sharded-reads                 check 10,000 sums of sharded tables on followers and in the past"
+	@echo "  distributed-queries           compare TPC-H on four replica sets with one node; PERMILLE=1000 is scale 1"
 	@echo "  partitions [ROUNDS=10]        check transfers while packets between network namespaces are dropped"
 	@echo "  compare [QUERIES=200000]      compare random queries with an installed PostgreSQL 15; SPREAD_QUERIES=20000 run sharded"
 	@echo "  corpus                        run the whole SQL corpus in every mode, and more random queries"
 	@echo "  clients                       test ORMs, migration tools, dbt and PgBouncer against the server"
+	@echo "  cql                           test Cassandra's drivers through failovers, 100,000 statements and 100 kills"
 	@echo "  upgrade [OLD=71792aac]        build an earlier release, and upgrade a cluster from it under load"
 	@echo "  torture                       send malformed messages and SQL for about an hour"
 	@echo "  fuzz TARGET=sql [SECONDS=60]  run one fuzzer; FILE=... runs one input"
@@ -58,6 +61,10 @@ troubles: build
 handovers: build
 	CAIRN_CORPUS_PARTS=1 CAIRN_HANDOVERS=4 $(E2E) sql::answers_are_the_same_after_a_handover --include-ignored --nocapture
 
+.PHONY: sharded-reads
+sharded-reads: build
+	CAIRN_SUMS=10000 CAIRN_CALLS=1000 $(E2E) --test-threads=1 --nocapture sharded_reads::
+
 .PHONY: coordinators
 coordinators: build test-tools
 	CAIRN_SECONDS=5 CAIRN_ROUNDS=3 CAIRN_CHANGES=60 CAIRN_BATCHES=20000 CAIRN_CRASHES=200 $(E2E) --test-threads=1 \
@@ -72,6 +79,7 @@ partitions: build
 corpus: build
 	CAIRN_CORPUS_PARTS=1 CAIRN_ROUNDS=12 CAIRN_QUERIES=1500 CAIRN_SPREAD_QUERIES=500 CAIRN_REWRITES=150 \
 		$(E2E) sql::answers_are_ random_queries:: columnar:: column_cache::
+	CAIRN_CORPUS_PARTS=1 $(E2E) sql::answers_are_the_same_while_a_shard --ignored --nocapture
 
 QUERIES ?= 200000
 SPREAD_QUERIES ?= 20000
@@ -84,6 +92,12 @@ compare: build
 clients: build
 	@scripts/install-tools clients
 	$(E2E) clients:: --ignored --nocapture
+
+.PHONY: cql
+cql: build
+	@scripts/install-tools test
+	@scripts/install-tools clients
+	CAIRN_STATEMENTS=100000 CAIRN_KILLS=100 $(E2E) cql:: --include-ignored --nocapture --test-threads 1
 
 OLD ?= 71792aac
 OLD_TREE := $(CARGO_TARGET_DIR)/releases/$(OLD)
@@ -161,6 +175,11 @@ subscription-rates: build
 
 publishing:
 	$(NEW_SEED) CAIRN_ROUNDS=1000 CAIRN_CRASHES=200 cargo test --release --workspace --test e2e -- --nocapture publishing::
+
+.PHONY: distributed-queries
+distributed-queries: PERMILLE ?= 1000
+distributed-queries: build
+	CAIRN_TPCH_PERMILLE=$(PERMILLE) CAIRN_ROUNDS=3 $(E2E) distributed_queries::measurements:: --include-ignored --nocapture --test-threads 1
 
 .PHONY: rebalancing
 rebalancing:

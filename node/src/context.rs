@@ -168,8 +168,16 @@ impl LocalNode for Context {
         self.resources.login_services().audit
     }
 
+    fn serve_query_worker(&self, worker: u64, connection: cairn_sql_wire::TcpTransport) {
+        self.analytics.accept(worker, Box::new(connection));
+    }
+
     fn serve_plugins(&self, link: Box<dyn PeerConnection>) {
         self.plugin_agent.accept(link);
+    }
+
+    fn serve_plugin_calls(&self, link: Box<dyn PeerConnection>) {
+        self.plugin_agent.accept_calls(link);
     }
 
     fn open_coordinator(

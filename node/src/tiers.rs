@@ -37,7 +37,8 @@ pub(crate) const ROWS_MOVED: usize = 500;
 /// Interval of the background tasks.
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// Starts the tasks that resolve in-doubt transactions, measure clocks and rebalance rows. They run while `core` leads.
+/// Starts the tasks that resolve in-doubt transactions, measure clocks, share the history limits and rebalance rows.
+/// They run while `core` leads.
 pub(crate) fn start_maintenance(remote: &RemoteSets, core: &Rc<Core>) -> Result<(), Error> {
     remote.set_core(core);
     let reported = Rc::new(RefCell::new(BTreeMap::new()));
@@ -45,6 +46,8 @@ pub(crate) fn start_maintenance(remote: &RemoteSets, core: &Rc<Core>) -> Result<
     repeat(core, unsettled, reported.clone(), async |core| core.resolve_in_doubt().await)?;
     let skewed = "commits are delayed or out of real-time order; synchronize the clocks";
     repeat(core, skewed, reported.clone(), async |core| core.measure_clocks().await)?;
+    let unshared = "cannot send the history limits to a replica set; retrying";
+    repeat(core, unshared, reported.clone(), async |core| core.share_history_limits().await)?;
     let misplaced = "rebalancing failed; retrying";
     repeat(core, misplaced, reported, async |core| core.rebalance_tiers().await)
 }

@@ -14,6 +14,7 @@ use crate::locks::{HeldLocks, Ticket, TxnId};
 use crate::mode::{Access, Isolation};
 use crate::readset::{ReadMark, ReadSet};
 use crate::shard::ReadView;
+use crate::shard::stored_parts::StoredPart;
 use crate::snapshots::Snapshot;
 use crate::writeset::{Rewritten, WriteMark, WriteSet};
 
@@ -196,6 +197,8 @@ pub(crate) struct State {
     pub(crate) is_fixed: bool,
     /// Whether the next statements share the snapshot, even under READ COMMITTED.
     pub(crate) is_held: bool,
+    /// The late commits of a snapshot in the past or on a follower.
+    pub(crate) stored_parts: Vec<StoredPart>,
     /// The row that receives its commit timestamp.
     pub(crate) stamped_row: Option<Box<StampedRow>>,
     /// The admission state for each engine.
@@ -237,6 +240,7 @@ impl State {
             missed_commit: Cell::new(false),
             is_fixed: false,
             is_held: false,
+            stored_parts: Vec::new(),
             stamped_row: None,
             last_savepoint: 0,
             admitted: SmallVec::new(),
@@ -277,6 +281,9 @@ impl State {
         self.savepoints.clear();
         self.admitted.clear();
         self.stamped_row = None;
+        if !self.stored_parts.is_empty() {
+            self.stored_parts.clear();
+        }
     }
 
     /// Returns the current point for a later rollback.

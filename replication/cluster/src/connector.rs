@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::Error;
 use crate::credentials::Credentials;
-use crate::handshake::{Answer, Request, dial};
+use crate::handshake::{Answer, Request, Service, dial};
 use crate::leader_lookup::{ask, ask_leader};
 use crate::watched::Watched;
 
@@ -21,6 +21,8 @@ use crate::watched::Watched;
 const HEAD_START: Duration = Duration::from_millis(200);
 /// Time without a response after which the connector checks whether the leader has been replaced.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
+/// Time after which a particular instance counts as silent.
+const INSTANCE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The replica set that a session wants to reach.
 #[derive(Clone)]
@@ -83,6 +85,30 @@ impl Connector {
             let (connector, found) = (self.clone(), found.clone());
             Box::pin(async move { connector.until_replaced(&found.0, &found.1).await })
         }))
+    }
+
+    /// Asks one instance for a service. The connection fails if that instance stops responding.
+    pub(crate) async fn reach_instance(self: Rc<Self>, address: String, service: Service) -> Result<Watched, Error> {
+        let credentials = Credentials { service: Some(service), ..self.credentials.clone() };
+        let answer = timeout(INSTANCE_TIMEOUT, dial(&address, &credentials, (None, 0), Request::LocalStatus)).await;
+        let answer = answer.map_err(|_| Error::Unreachable(format!("the instance at {address} does not respond")))?;
+        let (line, Answer::Welcome) = answer? else {
+            return Err(Error::Protocol(format!("the instance at {address} runs an earlier release")));
+        };
+        Ok(Watched::new(line, move || {
+            let (connector, address) = (self.clone(), address.clone());
+            Box::pin(async move { connector.until_silent(&address).await })
+        }))
+    }
+
+    async fn until_silent(&self, address: &str) {
+        loop {
+            sleep(SILENCE_MAX).await;
+            let status = dial(address, &self.credentials, (None, 0), Request::LocalStatus);
+            if !matches!(timeout(INSTANCE_TIMEOUT, status).await, Ok(Ok(_))) {
+                return;
+            }
+        }
     }
 
     /// Returns the address of the leader, and a connection to it.

@@ -60,6 +60,12 @@ impl Endpoint {
         })
     }
 
+    /// Creates an endpoint on the same core for the sessions of coordinators, which have admitted their clients.
+    pub(crate) fn for_participants(&self) -> Rc<Self> {
+        let reception = ListenerContext { auth: Auth::Trust, keeps_readers: true, ..self.reception.clone() };
+        Self::new(reception, None, LoginServices::default(), self.open_max)
+    }
+
     pub(crate) fn listener(&self) -> &ListenerContext {
         &self.reception
     }

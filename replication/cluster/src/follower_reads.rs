@@ -1,17 +1,19 @@
 //! Follower reads with bounded staleness, on `instance.pg.read_listen`. A follower sends a result only while its data
-//! is at most `instance.pg.read_age_max` old.
+//! is at most `instance.pg.read_age_max` old. The follower of a shard serves the remote sessions of such reads in the
+//! same way, without a read port.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
 use cairn_sql_session::{Core, LocalFuture};
-use cairn_sql_wire::{CancelRegistry, LeaderLease};
+use cairn_sql_wire::{CancelRegistry, LeaderLease, Stream};
 use cairn_txn::Shard;
 use tokio::time::Instant;
 
 use crate::Error;
 use crate::endpoint::Endpoint;
+use crate::handshake::{Answer, Incoming};
 use crate::replica::Replica;
 
 /// How long a result waits for this instance to catch up before the connection is closed.
@@ -71,6 +73,10 @@ impl Freshness {
 pub(crate) struct ReadEndpoint {
     endpoint: RefCell<Option<Rc<Endpoint>>>,
     cancels: RefCell<Option<CancelRegistry>>,
+    /// The endpoint for remote sessions, which does not authenticate them.
+    participants: RefCell<Option<Rc<Endpoint>>>,
+    /// Whether another instance has asked for a remote session.
+    pub(crate) is_requested: Cell<bool>,
 }
 
 impl ReadEndpoint {
@@ -85,7 +91,9 @@ impl ReadEndpoint {
         let cancels = CancelRegistry::new(config.pg_connections_max);
         let recent = Rc::new(Recent { replica: replica.clone(), core: core.clone() });
         let endpoint = replica.node.follower_endpoint(core, cancels.clone(), recent, replica.access());
-        *self.endpoint.borrow_mut() = Some(endpoint.map_err(Error::Node)?);
+        let endpoint = endpoint.map_err(Error::Node)?;
+        *self.participants.borrow_mut() = Some(endpoint.for_participants());
+        *self.endpoint.borrow_mut() = Some(endpoint);
         *self.cancels.borrow_mut() = Some(cancels);
         Ok(())
     }
@@ -93,10 +101,25 @@ impl ReadEndpoint {
     /// Stops accepting read-only sessions and terminates the existing ones.
     pub(crate) fn close(&self) {
         self.endpoint.borrow_mut().take();
+        self.participants.borrow_mut().take();
         if let Some(cancels) = self.cancels.borrow_mut().take() {
             cancels.terminate_all(cairn_sql_session::Termination::LeaderChange);
         }
     }
+}
+
+/// Serves a read-only remote session, if this instance is a follower of `set` and has recent data.
+pub(crate) async fn serve_participant(replica: &Rc<Replica>, set: &str, mut incoming: Incoming) {
+    let is_member = replica.router.cluster_name.ends_with(&format!(".{}", set.replace('/', ".")));
+    if is_member {
+        replica.read_endpoint.is_requested.set(true);
+    }
+    let can_serve = is_member && replica.open_for_reads().is_ok() && is_recent(replica);
+    let Some(endpoint) = replica.read_endpoint.participants.borrow().clone().filter(|_| can_serve) else {
+        return incoming.answer(Answer::Refused(format!("the instance is not a current follower of {set}"))).await;
+    };
+    incoming.answer(Answer::Welcome).await;
+    endpoint.serve(Stream::Tcp(incoming.stream));
 }
 
 fn is_recent(replica: &Replica) -> bool {

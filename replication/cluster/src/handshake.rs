@@ -64,6 +64,9 @@ pub(crate) struct Hello {
     /// Whether the sender can read indexes of key format 2.
     #[serde(default)]
     pub(crate) reads_key_format_2: bool,
+    /// Whether the sender can load a snapshot with history.
+    #[serde(default)]
+    pub(crate) reads_history: bool,
     /// Replaces `request`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) service: Option<Service>,
@@ -161,6 +164,12 @@ pub(crate) enum Service {
     CatalogLease(LeaseOffer),
     /// An instance's connection to the catalog leader, for the sessions that it has accepted.
     Sessions,
+    /// A read-only remote session on a follower of the named replica set.
+    FollowerSession(String),
+    /// Remote procedure calls from another instance's plugins.
+    PluginCalls,
+    /// The plans and rows of a distributed query, for the worker with this number.
+    QueryWorker(u64),
 }
 
 /// The arguments of `cairn tier`.
@@ -374,6 +383,7 @@ pub(crate) async fn dial(
         reads_client: true,
         coordinates: true,
         reads_key_format_2: true,
+        reads_history: true,
         service: credentials.service.clone(),
         request,
         clock,

@@ -37,6 +37,14 @@ pub trait LocalNode {
     /// Gives a link from the primary leader to the node's plugin agent. By default the link is closed.
     fn serve_plugins(&self, _: Box<dyn PeerConnection>) {}
 
+    /// Gives a connection to the worker of a distributed query. By default the connection is closed.
+    #[doc(hidden)]
+    fn serve_query_worker(&self, _: u64, _: cairn_sql_wire::TcpTransport) {}
+
+    /// Gives a link from another instance's plugin agent to the node's own. By default the link is closed.
+    #[doc(hidden)]
+    fn serve_plugin_calls(&self, _: Box<dyn PeerConnection>) {}
+
     /// Starts the coordinator of a member of the named replica set, or of the primary one, with its leased catalog. By
     /// default the member relays its clients.
     #[doc(hidden)]

@@ -23,7 +23,7 @@ use crate::operations::would_lose_majority;
 use crate::replica::Replica;
 use crate::status::Status;
 use crate::transport::{Packet, packet};
-use crate::{accepted, access_sync, backup_points, catalog_lease, placement, snapshot, wal_sender};
+use crate::{accepted, access_sync, backup_points, catalog_lease, follower_reads, placement, snapshot, wal_sender};
 
 /// Time limit for a membership change to commit.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -78,6 +78,15 @@ impl PeerListener {
         if let Some(service) = incoming.hello.service.take() {
             return match service {
                 Service::Sessions => accepted::serve_instance(&self.replica, incoming).await,
+                Service::FollowerSession(set) => follower_reads::serve_participant(&self.replica, &set, incoming).await,
+                Service::QueryWorker(worker) => {
+                    incoming.answer(Answer::Welcome).await;
+                    self.replica.node.serve_query_worker(worker, incoming.stream);
+                }
+                Service::PluginCalls => {
+                    incoming.answer(Answer::Welcome).await;
+                    self.replica.node.serve_plugin_calls(Box::new(incoming.stream));
+                }
                 Service::CatalogLease(offer) => {
                     catalog_lease::hold(&self.replica, &self.identity, offer, incoming).await
                 }
@@ -150,7 +159,8 @@ impl PeerListener {
             // A leader that cannot serve clients yet may need this member to catch up before it can commit.
             Request::Snapshot if self.replica.leads() => {
                 incoming.answer(Answer::Welcome).await;
-                if let Err(reason) = snapshot::send(&self.replica, from, &mut incoming.stream).await {
+                let with_history = from != 0 && incoming.hello.reads_history;
+                if let Err(reason) = snapshot::send(&self.replica, from, with_history, &mut incoming.stream).await {
                     tracing::warn!(member = from, %reason, "cannot send a snapshot; the receiver will retry");
                 }
             }

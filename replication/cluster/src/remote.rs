@@ -9,7 +9,7 @@ use cairn_sql_session::{Core, LocalFuture, PeerConnection};
 
 use crate::Error;
 use crate::connector::{Connector, Target, no_address};
-use crate::handshake::{Answer, Request, dial};
+use crate::handshake::{Answer, Request, Service, dial};
 
 /// The addresses of the remote replica sets, and the means to connect to them.
 pub struct RemoteSets {
@@ -58,8 +58,11 @@ impl RemoteSets {
     }
 
     /// Opens a remote session on the leader of a replica set. `formed` are its addresses in the catalog, if any. The empty
-    /// name means the primary replica set.
+    /// name means the primary replica set, and `SET@ADDRESS` a follower.
     pub fn reach(&self, cluster: &str, formed: Vec<String>) -> LocalFuture<Result<Box<dyn PeerConnection>, Error>> {
+        if let Some((set, address)) = cluster.rsplit_once('@').filter(|(_, address)| address.contains(':')) {
+            return self.reach_instance(address, Service::FollowerSession(set.to_owned()));
+        }
         let configured = self.configured.iter().filter(|(name, _)| name == cluster).map(|(_, address)| address.clone());
         let formed = if cluster.is_empty() { self.primary.borrow().clone() } else { formed };
         let addresses: Vec<String> = configured.chain(formed).collect();
@@ -84,6 +87,20 @@ impl RemoteSets {
         Box::pin(async move {
             let (stream, answer) = dial(&address, connector?.credentials(), (None, 0), Request::Plugins).await.ok()?;
             matches!(answer, Answer::Welcome).then(|| Box::new(stream) as Box<dyn PeerConnection>)
+        })
+    }
+
+    /// Connects to the plugin agent of an instance, for remote procedure calls.
+    #[doc(hidden)]
+    pub fn reach_plugin_calls(&self, address: &str) -> LocalFuture<Result<Box<dyn PeerConnection>, Error>> {
+        self.reach_instance(address, Service::PluginCalls)
+    }
+
+    fn reach_instance(&self, address: &str, service: Service) -> LocalFuture<Result<Box<dyn PeerConnection>, Error>> {
+        let (connector, address) = (self.connector.clone(), address.to_owned());
+        Box::pin(async move {
+            let line = connector.ok_or_else(no_address)?.reach_instance(address, service).await?;
+            Ok(Box::new(line) as Box<dyn PeerConnection>)
         })
     }
 

@@ -468,11 +468,17 @@ impl Replica {
         Ok(())
     }
 
-    /// Opens a follower's shard for read-only sessions if `instance.pg.read_listen` is set. Does nothing until the
-    /// catalog has been replicated.
+    /// Opens a follower's shard for read-only sessions if `instance.pg.read_listen` is set or another instance has
+    /// asked for one. Does nothing until the catalog has been replicated.
     pub(crate) fn open_for_reads(self: &Rc<Self>) -> Result<(), Error> {
         let mut stage = self.stage.borrow_mut();
-        if self.config.pg_read_listen.is_none() || !matches!(*stage, Stage::Follower(FollowerShard::Bare(_))) {
+        let has_port = self.config.pg_read_listen.is_some();
+        if has_port && self.router.catalog_leader.borrow().is_none() {
+            // A read of sharded tables asks the leader, whose addresses otherwise come with the catalog lease.
+            self.tiers.primary.replace(self.group().members().present().map(|member| member.peer.clone()).collect());
+        }
+        let is_wanted = has_port || self.read_endpoint.is_requested.get() && !self.is_arbiter;
+        if !is_wanted || !matches!(*stage, Stage::Follower(FollowerShard::Bare(_))) {
             return Ok(());
         }
         let Stage::Follower(FollowerShard::Bare(shard)) = std::mem::replace(&mut *stage, Stage::Between) else {

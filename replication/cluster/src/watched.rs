@@ -33,7 +33,7 @@ impl<C: Unpin> Watched<C> {
             Poll::Ready(done) => done,
             Poll::Pending => {
                 std::task::ready!(self.monitoring.get_or_insert_with(&self.monitor).as_mut().poll(context));
-                Err(io::Error::other("the remote leader stopped responding and has been replaced"))
+                Err(io::Error::other("the remote instance stopped responding"))
             }
         };
         self.monitoring = None;

@@ -90,7 +90,7 @@ pub fn new_row(participants: &[String]) -> Vec<u8> {
     [&[0; 8], participants.join("\n").as_bytes()].concat()
 }
 
-fn parse_row(row: &[u8]) -> Result<(Timestamp, &str), CatalogError> {
+pub(crate) fn parse_row(row: &[u8]) -> Result<(Timestamp, &str), CatalogError> {
     let parsed = row.split_first_chunk().and_then(|(at, names)| Some((*at, std::str::from_utf8(names).ok()?)));
     let (at, names) = parsed.ok_or_else(|| CatalogError::Corrupt("invalid decision row".to_owned()))?;
     Ok((Timestamp(u64::from_be_bytes(at)), names))

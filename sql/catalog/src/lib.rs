@@ -64,6 +64,8 @@ pub mod index_keys;
 mod internal_schemas;
 pub mod large_objects;
 #[doc(hidden)]
+pub mod late_commits;
+#[doc(hidden)]
 pub mod leased;
 pub mod load;
 pub mod name_list;

@@ -43,7 +43,7 @@ use crate::schema::set_tier::{self, LoadTarget};
 use crate::schema::{progress, propagate, set_engine};
 use crate::state::{CoreStateExt, RemoteStateExt};
 use crate::transaction::recovery::{Coordinator, verify_replica_set};
-use crate::transaction::{coordinator, snapshot, snapshot_placement};
+use crate::transaction::{coordinator, history_limits, snapshot, snapshot_placement};
 
 /// The distributed layer. Its state is in the `remote_state` slots of each backend and core.
 #[derive(Debug)]
@@ -72,6 +72,10 @@ impl Remote for Distributed {
             verify_replica_set(core, shard).await?;
             messages::ask(core, shard, &Request::Changes(request)).await
         })
+    }
+
+    fn share_history_limits<'a>(&self, core: &'a Rc<Core>) -> BoxFuture<'a, Result<(), SqlError>> {
+        Box::pin(history_limits::share(core))
     }
 
     fn rebalancer_transaction(&self, core: &Core) -> Option<TxnId> {

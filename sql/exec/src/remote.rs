@@ -52,6 +52,12 @@ pub trait Remote {
         Box::pin(std::future::ready(Err(SqlError::unsupported("collecting the changes of shards"))))
     }
 
+    /// Sends the history limits to the shards that lack them.
+    #[doc(hidden)]
+    fn share_history_limits<'a>(&self, _: &'a Rc<Core>) -> BoxFuture<'a, Result<(), SqlError>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
     /// Returns the transaction of the rebalancer's running step.
     fn rebalancer_transaction(&self, core: &Core) -> Option<TxnId>;
 

@@ -390,6 +390,12 @@ impl Core {
         recovery::resolve_in_doubt(&self.inner).await
     }
 
+    /// Sends the history limits to the shards that lack them.
+    #[doc(hidden)]
+    pub async fn share_history_limits(&self) -> Result<(), SqlError> {
+        cairn_sql_distributed::transaction::history_limits::share(&self.inner).await
+    }
+
     /// Measures the clock offsets of the replica sets and sets their commit wait.
     #[doc(hidden)]
     pub async fn measure_clocks(&self) -> Result<(), SqlError> {

@@ -8,7 +8,7 @@ use cairn_sql_commands::authorize::authorize;
 use cairn_sql_commands::ddl;
 use cairn_sql_distributed::execute;
 use cairn_sql_distributed::schema::propagate;
-use cairn_sql_distributed::transaction::snapshot;
+use cairn_sql_distributed::transaction::{follower_reads, snapshot};
 use cairn_sql_exec::audit::record_statement;
 use cairn_sql_exec::auth::redact::redact;
 use cairn_sql_exec::backend::Backend;
@@ -170,7 +170,10 @@ async fn run_data_statement(
         if backend.core.slots().sources.exist() && sources::reads_current_lsn(&prepared) {
             backend.interruptible(deadline, cairn_publisher::collect_changes(&backend.core)).await??;
         }
-        if !(is_autocommit && execute::runs_on_one_shard(backend, &prepared, params)) {
+        if backend.core.is_read_only {
+            Box::pin(follower_reads::begin_statement(backend, &prepared, options.alone, deadline)).await?;
+            prepared = revalidate::rebind_if_stale(backend, prepared).await?;
+        } else if !(is_autocommit && execute::runs_on_one_shard(backend, &prepared, params)) {
             Box::pin(snapshot::begin_distributed_read(backend, &prepared, options.alone, deadline)).await?;
         }
         if !matches!(prepared.statement(), Some(Statement::Ddl(_))) {

@@ -300,7 +300,9 @@ impl History {
         if at < horizon {
             return Err(HistoryError::Expired(horizon));
         }
-        if at > shard.last.at.max(shard.floor.get()) && at.micros() > shard.clock.wall_micros() {
+        if at > shard.last.at.max(shard.floor.get()).max(shard.shared_clock.now())
+            && at.micros() > shard.clock.wall_micros()
+        {
             return Err(HistoryError::Future);
         }
         let mut txn = shard.begin(Isolation::RepeatableRead, Access::ReadOnly)?;

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use cairn_base::{SpaceId, Timestamp, fault};
 use smallvec::SmallVec;
 
-use super::{Parts, Shard};
+use super::{Parts, Shard, stored_parts};
 use crate::error::{Conflict, TxnError};
 use crate::fetch::ReadTask;
 use crate::readset::Read;
@@ -60,6 +60,7 @@ impl LateCommits {
 #[inline]
 pub(super) fn may_matter(shard: &Shard, state: &State) -> bool {
     Parts::exist(shard) && state.sees_parts && !state.reads_log_order && state.registered != Registered::Past
+        || !state.stored_parts.is_empty()
 }
 
 /// Asks the caller to wait if a part that was prepared up to `upto` writes what `read` covers.
@@ -76,10 +77,13 @@ pub(super) fn check_decided(shard: &Shard, space: SpaceId, read: Read<'_>, upto:
 /// Returns the late commits that a read must add. The error asks for a wait or for a newer snapshot.
 pub(super) fn visible<'a>(
     shard: &'a Shard,
-    state: &State,
+    state: &'a State,
     space: SpaceId,
     read: Read<'_>,
 ) -> Result<LateRuns<'a>, TxnError> {
+    if !state.stored_parts.is_empty() {
+        return stored_parts::visible(state, space, read);
+    }
     let at = state.view_snapshot();
     let skips_wait = fault!(SnapshotSkipsPrepared) && state.is_fixed || fault!(ReadSkipsPrepared) && !state.is_fixed;
     if !skips_wait {

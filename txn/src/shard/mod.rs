@@ -49,6 +49,7 @@ mod replay;
 mod savepoint;
 mod shared;
 mod store;
+pub(crate) mod stored_parts;
 mod undecided;
 mod validation;
 mod write;

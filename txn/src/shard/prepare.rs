@@ -498,7 +498,7 @@ fn decision_key(txn: TxnId) -> Vec<u8> {
     [&b"undecided"[..], &txn.0.to_be_bytes()].concat()
 }
 
-fn undecided_run(bytes: Arc<[u8]>, contents: Contents) -> Run {
+pub(super) fn undecided_run(bytes: Arc<[u8]>, contents: Contents) -> Run {
     Run::new(Rc::new(Record { bytes, at: Timestamp::ZERO, index: LogIndex::ZERO }), contents)
 }
 

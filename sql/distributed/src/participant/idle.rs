@@ -26,6 +26,8 @@ const SESSIONS_MAX: usize = 64;
 pub(super) struct Login {
     pub(super) user: String,
     pub(super) database: Oid,
+    /// The replica set, or one of its followers.
+    pub(super) replica: Arc<str>,
 }
 
 /// A remote session outside any transaction.

@@ -30,10 +30,12 @@ use crate::participant::replica_sets;
 use crate::participant::savepoints::{self, ConstraintModeChange, RemoteSavepoints};
 use crate::participant::settings::{self, SentSettings, StandardSettings};
 use crate::participant::setup::{Step, StoredTexts};
+use crate::query::workers::FetchBudget;
+use crate::query::workers::participant::Worker;
 use crate::state::{CoreStateExt, RemoteStateExt};
 use crate::transaction::clock_steps::ClockStep;
-use crate::transaction::recovery;
 use crate::transaction::snapshot::{SnapshotMode, SnapshotRef, SnapshotRegistration};
+use crate::transaction::{history_limits, recovery};
 
 /// A participant that does not roll back within this time is closed.
 const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -63,6 +65,8 @@ pub(crate) struct DistributedState {
     pub(crate) pin: Option<SnapshotPin>,
     /// The registration of that snapshot, which lets other transactions import it.
     pub(crate) snapshot_registration: Option<SnapshotRegistration>,
+    /// On a follower: the time of the session's last distributed snapshot.
+    pub(crate) last_follower_read: Timestamp,
     /// The distributed snapshot that the transaction will import.
     pub(crate) imported_snapshot: Option<SnapshotRef>,
     /// The running statement holds a consistent snapshot on its replica sets.
@@ -100,6 +104,9 @@ pub(crate) struct DistributedState {
     pub(crate) reserved_keys: BTreeMap<Oid, BTreeSet<Vec<u8>>>,
     /// Captures the row changes of the running statement.
     pub(crate) capture: ChangeCapture,
+    pub(crate) fetch_budget: FetchBudget,
+    /// In a participant session: its worker for the coordinator's running query.
+    pub(crate) worker: Option<Worker>,
 }
 
 /// The saved state of a statement while a function that it calls runs nested statements.
@@ -163,7 +170,7 @@ pub(crate) fn return_to_core(core: &Rc<Core>, participant: Participant) {
     let is_own = || core.own_shard().is_some_and(|(name, _)| name == replica_set);
     if let Some(login) = login.filter(|_| remote.is_idle() && (remote.is_local() || !is_own())) {
         let session = IdleSession { login, remote, removal, settings, sweeps: 0 };
-        core.remote_state.get().idle_sessions.put(core, replica_set, session);
+        core.remote_state.get().idle_sessions.put(core, session.login.replica.clone(), session);
     }
 }
 
@@ -236,6 +243,7 @@ impl DistributedState {
 
     /// Resets the per-statement state.
     pub(crate) fn begin_statement(&mut self) {
+        self.worker = None;
         (self.remote_work_done, self.holds_snapshot, self.is_autocommit, self.is_bulk_load) =
             (false, false, false, false);
         (self.only_reads, self.relocating_table, self.catalog_before_ddl) = (false, None, None);
@@ -303,6 +311,7 @@ impl DistributedState {
 
     /// Resets the per-transaction state.
     pub(crate) fn end(&mut self) {
+        (self.worker, self.fetch_budget) = (None, FetchBudget::default());
         (self.has_snapshot, self.began_writable) = (false, false);
         (self.snapshot_registration, self.imported_snapshot) = (None, None);
         self.snapshot_mode = SnapshotMode::Ordinary;
@@ -414,7 +423,7 @@ async fn connect_participant(
             state.participants.swap_remove(at)
         }
         None => match backend.core.remote_state.get().idle_sessions.take(
-            replica_set,
+            state.replica_of(replica_set),
             &backend.activity.user,
             backend.database.oid,
         ) {
@@ -436,9 +445,9 @@ async fn connect_participant(
 
 /// Opens a new remote session.
 async fn open_participant(backend: &Backend, replica_set: &Arc<str>) -> Result<Participant, SqlError> {
-    let (core, login) = (&backend.core, Login { user: backend.activity.user.clone(), database: backend.database.oid });
-    let (removal, out_of_band) =
-        (core.removal_flag(replica_set), || replica_sets::out_of_band_sender(core, replica_set));
+    let (core, replica) = (&backend.core, backend.remote_state.get().replica_of(replica_set));
+    let login = Login { user: backend.activity.user.clone(), database: backend.database.oid, replica: replica.clone() };
+    let (removal, out_of_band) = (core.removal_flag(replica_set), || replica_sets::out_of_band_sender(core, replica));
     // Connecting also creates a database that the shard lacks.
     let own = core.own_shard().filter(|(name, _)| name == replica_set);
     let open =
@@ -448,8 +457,9 @@ async fn open_participant(backend: &Backend, replica_set: &Arc<str>) -> Result<P
             local.count_for(core, replica_set);
             local
         }
-        None => databases::open_remote_session(core, replica_set, &login.user, login.database, out_of_band).await?,
+        None => databases::open_remote_session(core, replica, &login.user, login.database, out_of_band).await?,
     };
+    history_limits::share_before_use(core, replica_set).await;
     Ok(Participant { login: Some(login), ..Participant::new(replica_set, remote, removal) })
 }
 
@@ -462,12 +472,18 @@ fn enlist_participant(backend: &mut Backend, participant: &mut Participant, newe
         }
         return Ok(());
     }
-    backend.remote_state.get_mut().use_shard(&participant.replica_set)?;
+    let past = backend.state.active_ref().filter(|active| active.txn.is_in_past()).map(|active| active.txn.snapshot());
+    if past.is_none() {
+        backend.remote_state.get_mut().use_shard(&participant.replica_set)?;
+    }
     participant.newest = newest;
     let start = backend.settings.decoded().eval.transaction_start;
     participant.remote.defer(Step::Begin { isolation: participant_isolation(backend)?, start });
     participant.begin();
-    backend.remote_state.get().send_snapshot(participant);
+    match past {
+        Some(at) => participant.remote.defer(Step::Clock(ClockStep::ReadPast(at.0))),
+        None => backend.remote_state.get().send_snapshot(participant),
+    }
     savepoints::sync_savepoints(backend, participant);
     Ok(())
 }

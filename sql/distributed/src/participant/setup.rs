@@ -41,7 +41,7 @@ const NUMBERED_BYTES_MAX: usize = 8 << 10;
 /// A change of a participant's state that precedes its next request. Savepoints are named after their positions.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Step {
-    /// Begins a READ WRITE block in which `now()` is `start`. Its first statement takes the snapshot.
+    /// Begins a block in which `now()` is `start`. Its first statement takes the snapshot.
     Begin {
         #[serde(with = "Isolation")]
         isolation: IsolationLevel,
@@ -77,7 +77,8 @@ impl Step {
     fn apply(&self, backend: &mut Backend) -> Result<(), SqlError> {
         match self {
             Self::Begin { isolation, start } => {
-                let modes = TransactionModes { isolation: Some(*isolation), read_only: Some(false), deferrable: None };
+                let read_only = Some(backend.core.is_read_only);
+                let modes = TransactionModes { isolation: Some(*isolation), read_only, deferrable: None };
                 control::begin_block(backend, &modes, &mut NullClient)?;
                 backend.settings.eval_mut().transaction_start = *start;
                 backend.activity.transaction_began.set(*start);

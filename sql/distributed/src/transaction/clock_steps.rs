@@ -8,6 +8,8 @@ use cairn_base::fault;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::core::Core;
 use cairn_sql_exec::failure::{serialization_failure, txn_error};
+use cairn_sql_exec::time_travel::settings::{ShardLimits, store_shard_limits};
+use cairn_sql_exec::time_travel::shards;
 use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_exec::transaction::timestamps::{self, CLOCK_PARAMETER};
 use cairn_sql_types::{SqlError, SqlState};
@@ -43,11 +45,31 @@ pub(crate) enum ClockStep {
     WallClock,
     /// Sets the commit wait, in microseconds.
     CommitWait(u64),
+    /// Makes the block a transaction in the past.
+    ReadPast(u64),
+    /// Like `ReadAt`, on a follower whose newest record must have reached `needs`.
+    ReadOnFollower {
+        at: u64,
+        needs: u64,
+    },
+    /// Waits until a follower has a record at or above this time.
+    AwaitRecord(u64),
+    /// Sets the limits of the shard's history.
+    RetainHistory(ShardLimits),
 }
 
 impl ClockStep {
     pub(crate) fn may_wait(self) -> bool {
-        matches!(self, Self::AwaitParts | Self::RaiseCeiling(_) | Self::ReadNewest)
+        matches!(
+            self,
+            Self::AwaitParts
+                | Self::RaiseCeiling(_)
+                | Self::ReadNewest
+                | Self::ReadPast(_)
+                | Self::ReadOnFollower { .. }
+                | Self::AwaitRecord(_)
+                | Self::RetainHistory(_)
+        )
     }
 
     /// Applies a step that cannot wait.
@@ -79,7 +101,13 @@ impl ClockStep {
                 timestamps::report_clock(backend, &now.to_string());
             }
             Self::CommitWait(micros) => timestamps::set_commit_wait(&backend.core, micros),
-            Self::AwaitParts | Self::RaiseCeiling(_) | Self::ReadNewest => {
+            Self::AwaitParts
+            | Self::RaiseCeiling(_)
+            | Self::ReadNewest
+            | Self::ReadPast(_)
+            | Self::ReadOnFollower { .. }
+            | Self::AwaitRecord(_)
+            | Self::RetainHistory(_) => {
                 return Err(SqlError::internal("a clock request was applied without waiting"));
             }
         }
@@ -102,6 +130,17 @@ impl ClockStep {
                 let began = timestamps::await_prepared_parts(&core).await;
                 read_at(backend, core.with_shard(|shard| shard.newest()), began)
             }
+            Self::ReadPast(at) => Box::pin(shards::read_in_past(backend, Timestamp(at))).await,
+            Self::ReadOnFollower { needs, .. } if core.with_shard(|shard| shard.newest()).0 < needs => {
+                Err(snapshot_lost_error())
+            }
+            Self::ReadOnFollower { at, .. } => {
+                read_at(backend, Timestamp(at), Timestamp::ZERO)?;
+                let active = backend.state.active().expect("the transaction has a snapshot");
+                shards::complete_for_participant(&core, &backend.database, active).await
+            }
+            Self::AwaitRecord(at) => backend.interruptible(None, shards::wait_for_record(&core, Timestamp(at))).await?,
+            Self::RetainHistory(limits) => store_shard_limits(&core, limits).await,
             step => step.apply(backend),
         }
     }

@@ -7,7 +7,12 @@ pub(crate) mod clock_round;
 pub(crate) mod clock_steps;
 pub mod coordinator;
 pub(crate) mod deadlock;
+#[doc(hidden)]
+pub mod follower_reads;
+pub(crate) mod follower_round;
 pub mod handover;
+#[doc(hidden)]
+pub mod history_limits;
 pub(crate) mod lock_waits;
 pub mod recovery;
 pub mod snapshot;

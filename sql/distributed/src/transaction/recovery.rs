@@ -24,6 +24,8 @@ use crate::schema::progress::Rebalancer;
 use crate::state::CoreStateExt;
 use crate::transaction::clock_offsets::ClockOffsets;
 use crate::transaction::clock_round::ClockRounds;
+use crate::transaction::follower_round::FollowerRounds;
+use crate::transaction::history_limits::SentLimits;
 use crate::transaction::snapshot::{SetsInUse, SnapshotRegistry};
 
 /// For this long after startup, every resolver run polls all replica sets, because requests of a crashed coordinator
@@ -50,6 +52,8 @@ pub(crate) struct Coordinator {
     /// The shards that a snapshot has omitted, until they answer a clock round again.
     pub(crate) silent_shards: RefCell<BTreeSet<Arc<str>>>,
     pub(crate) clock_offsets: ClockOffsets,
+    pub(crate) follower_rounds: FollowerRounds,
+    pub(crate) history_limits: SentLimits,
     pub(crate) sets_in_use: RefCell<SetsInUse>,
     pub(crate) snapshots: SnapshotRegistry,
     last_poll: Cell<Option<Instant>>,

@@ -25,6 +25,7 @@ use cairn_sql_exec::execute::modify;
 use cairn_sql_exec::execute::statements::is_plain_read;
 use cairn_sql_exec::failure::{Failure, serialization_failure};
 use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_exec::plan::revalidate::is_plan_current;
 use cairn_sql_exec::transaction::timestamps;
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Access, Timestamp};
@@ -40,6 +41,7 @@ use crate::query::locking;
 use crate::schema::set_engine;
 use crate::state::{CoreStateExt, RemoteStateExt};
 use crate::transaction::clock_steps::{ClockStep, fix_snapshot};
+use crate::transaction::follower_reads;
 use crate::transaction::lock_waits::remote_waits;
 use crate::transaction::snapshot_placement::DistributedSnapshot;
 use crate::transaction::snapshot_time::{Scope, SnapshotTime, TimeImage, is_one_process, leads_catalog_shard};
@@ -142,6 +144,12 @@ impl DistributedState {
         }
     }
 
+    /// Returns the name under which the transaction connects to a shard: its own, or that of a follower.
+    pub(crate) fn replica_of<'a>(&'a self, shard: &'a Arc<str>) -> &'a Arc<str> {
+        let follower = self.snapshot().and_then(|snapshot| snapshot.time.followers.get(shard));
+        follower.map_or(shard, |follower| &follower.name)
+    }
+
     /// Returns whether the transaction is one plain query, which needs no validation.
     pub(crate) fn is_one_query(&self) -> bool {
         matches!(self.snapshot_mode, SnapshotMode::OneQuery)
@@ -166,8 +174,13 @@ pub async fn begin_distributed_read(
     alone: bool,
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
-    if !backend.core.has_remote_tiers() {
+    if !backend.core.has_remote_tiers() || backend.is_in_past() {
         return Ok(());
+    }
+    if backend.core.is_read_only {
+        Box::pin(follower_reads::begin_statement(backend, prepared, alone, deadline)).await?;
+        let is_stale = backend.accesses_remote_tables(prepared) && !is_plan_current(backend, prepared);
+        return if is_stale { Err(rows_moved_error(prepared).into()) } else { Ok(()) };
     }
     let runs_others = prepared.calls_procedures() || modify::fires_triggers(backend, prepared);
     let others_follow = !alone || backend.in_block() || runs_others;
@@ -207,7 +220,7 @@ fn may_commit_on_one_shard(backend: &mut Backend, prepared: &Prepared) -> bool {
 /// Treats the transaction as one query, unless earlier statements of a pipeline belong to it.
 fn begin_one_query(backend: &mut Backend) {
     let state = backend.remote_state.get();
-    let is_first = !(state.has_snapshot || state.began_writable || state.has_participants() || backend.is_in_past());
+    let is_first = !(state.has_snapshot || state.began_writable || state.has_participants());
     if is_first && backend.call_depth() == 0 && backend.with_txn(|shard, txn| shard.read_committed(txn)) {
         backend.remote_state.get_mut().snapshot_mode = SnapshotMode::OneQuery;
     }
@@ -244,7 +257,7 @@ fn snapshot_predates_move(backend: &Backend, prepared: &Prepared) -> bool {
     let (Some(active), state) = (backend.state.active_ref(), backend.remote_state.get()) else { return false };
     let is_per_shard = active.isolation == IsolationLevel::Serializable && !needs_distributed_snapshot(backend)
         || matches!(state.snapshot_mode, SnapshotMode::SingleShard(_));
-    let is_old = |table: &Table| match state.snapshot().filter(|_| !backend.core.is_read_only) {
+    let is_old = |table: &Table| match state.snapshot() {
         Some(snapshot) => snapshot.predates_rewrite_of(table),
         None if is_per_shard && !table.clusters.is_empty() => state.began_before(table.rewritten_at, &table.clusters),
         None => active.txn.snapshot() < table.rewritten_at,
@@ -316,7 +329,7 @@ async fn choose_block_time(backend: &Backend) -> Result<SnapshotTime, SqlError> 
 }
 
 /// Returns the replica sets that store tables of this database.
-fn sets_in_use(backend: &Backend) -> Rc<[Arc<str>]> {
+pub(super) fn sets_in_use(backend: &Backend) -> Rc<[Arc<str>]> {
     let (catalog, mut known) = (backend.catalog(), backend.core.remote_state.get().sets_in_use.borrow_mut());
     if !std::ptr::eq(known.catalog.as_ptr(), Arc::as_ptr(&catalog)) {
         let sets: BTreeSet<&Arc<str>> = catalog.tables().flat_map(|table| &table.clusters).collect();
@@ -325,7 +338,7 @@ fn sets_in_use(backend: &Backend) -> Rc<[Arc<str>]> {
     known.sets.clone()
 }
 
-fn register_snapshot(backend: &mut Backend, snapshot: SnapshotRef) {
+pub(super) fn register_snapshot(backend: &mut Backend, snapshot: SnapshotRef) {
     let (registry, process) = (backend.core.remote_state.get().snapshots.clone(), backend.process);
     registry.borrow_mut().insert(process, snapshot.clone());
     backend.remote_state.get_mut().snapshot_registration = Some(SnapshotRegistration { registry, process, snapshot });
@@ -358,7 +371,8 @@ pub(crate) async fn hold_statement_snapshot(
     replica_sets: &[Arc<str>],
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
-    if !locking::is_read_committed(&backend.state) && !backend.remote_state.get().is_one_query() {
+    let state = backend.remote_state.get();
+    if state.snapshot().is_some() || !(locking::is_read_committed(&backend.state) || state.is_one_query()) {
         return Ok(());
     }
     for replica_set in replica_sets {

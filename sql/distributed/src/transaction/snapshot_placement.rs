@@ -36,6 +36,8 @@ pub(crate) struct DistributedSnapshot {
     pub(crate) time: SnapshotTime,
     /// The catalog when the snapshot was taken, on a core that retains no earlier catalogs.
     first_catalog: Option<Arc<Catalog>>,
+    /// It is that of a follower read. A follower does not know when a table was rewritten, so it compares definitions.
+    is_on_followers: bool,
     /// A READ ONLY transaction uses it.
     pub(crate) has_reader: Cell<bool>,
     /// The last result of [`Self::placement`], and the catalog that it was derived from.
@@ -48,7 +50,44 @@ impl DistributedSnapshot {
         let unchanged = if may_have_late_commits { Weak::new() } else { Arc::downgrade(&database.catalog_at(time.at)) };
         let cached = RefCell::new((unchanged, None));
         let first_catalog = (!leads_catalog_shard(core)).then(|| database.catalog());
-        Self { database: database.clone(), time, first_catalog, has_reader: Cell::new(false), cached }
+        Self {
+            database: database.clone(),
+            time,
+            first_catalog,
+            is_on_followers: false,
+            has_reader: Cell::new(false),
+            cached,
+        }
+    }
+
+    /// Creates the snapshot of a follower read. `catalog` is the one at its time.
+    pub(crate) fn on_followers(database: &Rc<Database>, time: SnapshotTime, catalog: Arc<Catalog>) -> Self {
+        let (cached, first_catalog) = (RefCell::new((Arc::downgrade(&catalog), None)), Some(catalog));
+        Self {
+            database: database.clone(),
+            time,
+            first_catalog,
+            is_on_followers: true,
+            has_reader: Cell::new(true),
+            cached,
+        }
+    }
+
+    /// Returns whether a follower read finds the rows of a table under its newest definition.
+    pub(crate) fn can_read_on_followers(&self, now: &Table) -> bool {
+        let columns = |table: &Table| {
+            Vec::from_iter(table.live_columns().map(|(at, column)| (at, column.name.clone(), column.ty.id)))
+        };
+        match self.catalog().table(now.oid) {
+            None => now.clusters.is_empty(),
+            Some(then) if std::ptr::eq(&**then, now) => true,
+            Some(then) if then.clusters.is_empty() || now.clusters.is_empty() => then.clusters == now.clusters,
+            Some(then) => {
+                (then.schema, &then.name, then.space, &then.distribution)
+                    == (now.schema, &now.name, now.space, &now.distribution)
+                    && columns(then) == columns(now)
+            }
+        }
     }
 
     /// Returns the snapshot's catalog. DDL that was prepared at that time may still become part of it.
@@ -98,6 +137,12 @@ impl DistributedSnapshot {
     fn restore(&self, now: &Table, newest: &Catalog) -> Option<Table> {
         let catalog = self.catalog();
         let then = catalog.table(now.oid)?;
+        if self.is_on_followers {
+            let Table { clusters, spread, copies, .. } = without_empty_sets(then);
+            let is_distributed = !(now.clusters.is_empty() && now.copies.is_empty());
+            let is_restored = is_distributed && then.space == now.space && self.can_read_on_followers(now);
+            return is_restored.then(|| Table { clusters, spread, copies, ..now.clone() });
+        }
         let is_late = self.first_catalog.is_none()
             && self.time.at < then.rewritten_at
             && catalog.rewritten_by_ddl_at(then) <= self.time.at;

@@ -19,6 +19,7 @@ use crate::participant::setup::Step;
 use crate::state::CoreStateExt;
 use crate::transaction::clock_round::{self, ClockAnswer};
 use crate::transaction::clock_steps::ClockStep;
+use crate::transaction::follower_round::Follower;
 
 /// A block's snapshot omits a shard that does not answer within this time.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -41,10 +42,13 @@ pub(crate) enum Scope {
 }
 
 /// A timestamp at which some shards can be read.
+#[derive(Clone)]
 pub(crate) struct SnapshotTime {
     pub(crate) at: Timestamp,
     /// Those shards, each with the time up to which it had undecided parts, or zero.
     shards: BTreeMap<Arc<str>, Timestamp>,
+    /// The followers that serve some of those shards instead of their leaders.
+    pub(crate) followers: BTreeMap<Arc<str>, Follower>,
     /// The pins on other processes.
     answers: Vec<Rc<ClockAnswer>>,
     /// The pin on the shards of this process.
@@ -113,7 +117,21 @@ impl SnapshotTime {
         }
         let wall_clock = || Timestamp::from_micros(from_postgres_micros(core.now()));
         let pin = Arc::new(if fault!(SnapshotAtOwnClock) { clock.pin_from(wall_clock()) } else { clock.pin() });
-        Ok(Self { at: pin.at(), shards, answers, pin })
+        Ok(Self { at: pin.at(), shards, followers: BTreeMap::new(), answers, pin })
+    }
+
+    /// Pins the current time on a follower of the catalog shard.
+    pub(super) fn on_follower(core: &Core) -> Self {
+        let (pin, shards) =
+            (Arc::new(core.shared_clock().pin()), BTreeMap::from([(CATALOG_SHARD.into(), Timestamp::ZERO)]));
+        Self { at: pin.at(), shards, followers: BTreeMap::new(), answers: Vec::new(), pin }
+    }
+
+    /// Adds a shard to the time of a follower read, which may ignore any part that commits above it.
+    pub(super) fn add_replica(&mut self, shard: Arc<str>, answer: Rc<ClockAnswer>, follower: Option<Follower>) {
+        self.followers.extend(follower.map(|follower| (shard.clone(), follower)));
+        self.shards.insert(shard, Timestamp::ZERO);
+        self.answers.push(answer);
     }
 
     /// Returns the time up to which a shard had undecided parts, or `None` if the snapshot omits that shard.
@@ -124,6 +142,9 @@ impl SnapshotTime {
     /// Makes a participant read at this time from its next request on. The snapshot must include its shard.
     pub(crate) fn send(&self, shard: &str, remote: &mut RemoteSession) {
         let (at, began) = (self.at.0, self.began_on(shard).unwrap_or(self.at).0);
+        if let Some(follower) = self.followers.get(shard) {
+            return remote.defer(Step::Clock(ClockStep::ReadOnFollower { at, needs: follower.needs.0 }));
+        }
         remote.defer(Step::Clock(ClockStep::ReadAt { at, began }));
         // Within one process, no reader survives the shard.
         if !self.answers.is_empty() {
@@ -157,7 +178,7 @@ impl SnapshotTime {
         let remote = shards.iter().filter(|(shard, _)| is_remote(shard));
         let answers =
             remote.map(|(shard, began)| clock_round::adopt(core, shard, ClockAnswer { at, began: *began })).collect();
-        Self { at, shards, answers, pin }
+        Self { at, shards, followers: BTreeMap::new(), answers, pin }
     }
 }
 
@@ -171,7 +192,7 @@ async fn ask_remaining(core: &Rc<Core>, answered: &BTreeMap<Arc<str>, Timestamp>
 }
 
 /// Asks a shard for its clock. For a block, an unreachable shard is an error only once a statement needs it.
-async fn ask(core: &Rc<Core>, shard: &Arc<str>, scope: Scope) -> Result<Option<Rc<ClockAnswer>>, SqlError> {
+pub(super) async fn ask(core: &Rc<Core>, shard: &Arc<str>, scope: Scope) -> Result<Option<Rc<ClockAnswer>>, SqlError> {
     if scope != Scope::Block {
         return clock_round::ask(core, shard).await.map(Some);
     }

@@ -164,7 +164,7 @@ impl Core {
         self.replica_sets.borrow().formed.clone()
     }
 
-    /// Connects to the leader of a replica set.
+    /// Connects to the leader of a replica set, or to the follower `SET@ADDRESS`.
     pub fn connect_to_set(&self, set_name: &str) -> LocalFuture<Result<Box<dyn PeerConnection>, String>> {
         let formed = self.replica_sets();
         let set = formed.iter().find(|set| set.name() == set_name);

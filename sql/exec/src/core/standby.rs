@@ -9,6 +9,7 @@ use std::sync::Arc;
 use cairn_sql_analytics::Analytics;
 use cairn_sql_catalog::sequence::Sequences;
 use cairn_sql_catalog::shared::{CatalogLocation, Shared};
+use cairn_sql_catalog::spaces::COUNTERS;
 use cairn_sql_catalog::{Oid, load};
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Access, Isolation, Shard, Txn};
@@ -19,6 +20,7 @@ use crate::core::replica_sets::Topology;
 use crate::core::{Core, CoreConfig, Runtime, check_table_storage, initial_settings};
 use crate::failure::{catalog_error, txn_error};
 use crate::layers::Layers;
+use crate::time_travel::shards::followed_changes;
 
 /// The metadata that a core loads from its shard.
 #[derive(Default)]
@@ -126,11 +128,15 @@ impl Core {
 
     /// Reloads the catalogs if replicated records have changed them.
     pub fn refresh(&self) -> Result<(), SqlError> {
-        let changed = self.with_shard(|shard| shard.take_followed());
+        let (changed, newest) = self.with_shard(|shard| (shard.take_followed(), shard.newest()));
+        if changed.iter().any(|space| *space != COUNTERS) {
+            followed_changes(self).tables.set(newest);
+        }
         let databases = self.databases.borrow().clone();
         if !databases.values().any(|database| changed.contains(&database.catalog_spaces.objects)) {
             return Ok(());
         }
+        followed_changes(self).catalogs.set(newest);
         let LoadedMetadata { shared, databases: newer, sequences, replica_sets: sets } =
             self.with_shard(|shard| LoadedMetadata::read_latest(&self.config, shard))?;
         for (oid, database) in &newer {

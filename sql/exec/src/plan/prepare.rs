@@ -170,7 +170,8 @@ fn bind_with_params(
         Binder::new(&catalog, &settings, context, params).with_history(&history, statement).bind(statement)
     });
     let bound = bound.map_err(|error| bind_error(backend, in_doubt::retry_if_ddl_in_doubt(&backend.core, error)))?;
-    Ok(Prepared::new(text.into(), Some(bound), binding_version(backend, &catalog)).bound_under(&backend.settings))
+    let prepared = Prepared::new(text.into(), Some(bound), binding_version(backend, &catalog));
+    Ok(history.restrict(prepared).bound_under(&backend.settings))
 }
 
 /// Returns the error to report for a statement that does not bind. PostgreSQL resolves no names in a failed block.

@@ -6,12 +6,14 @@
 //! is set aside.
 //!
 //! `snapshot` resolves times and loads catalogs, `queries` runs statements, `settings` has the limits, and
-//! `retention` the status and the background work.
+//! `retention` the status and the background work. `shards` adds what a snapshot of several shards needs.
 
 mod queries;
 mod retention;
 mod rows;
 pub mod settings;
+#[doc(hidden)]
+pub mod shards;
 mod snapshot;
 
 use cairn_sql_binder::time_travel::TimeTravel;
@@ -47,8 +49,7 @@ pub async fn run_time_travel(
                 return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message).into());
             }
             let at = snapshot::resolve(backend, time, params)?;
-            let catalog = snapshot::catalog_at(backend, at)?;
-            let active = snapshot::begin_past(backend, at, catalog).await?;
+            let active = snapshot::begin_past(backend, at, None).await?;
             backend.register_transaction(active.txn.id());
             backend.remote.on_begin(backend);
             backend.state = TransactionState::Block(active);

@@ -5,6 +5,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Instant;
 
 use cairn_base::Timestamp;
 use cairn_sql_binder::Bound;
@@ -15,15 +16,16 @@ use cairn_sql_parser::files::FileRelation;
 use cairn_sql_parser::{ParsedStatement, ast};
 use cairn_sql_types::{Datum, SqlError, TypeId};
 
-use super::rows::PastRows;
-use super::snapshot;
+use super::{rows, snapshot};
 use crate::backend::Backend;
 use crate::client::Client;
 use crate::client_ref::ClientRef;
 use crate::core::activity;
+use crate::execute::row_buffer::BufferedResult;
 use crate::execute::select;
 use crate::execute::statements::{self, Completed, ResultOptions};
-use crate::failure::Failure;
+use crate::failure::{Failure, txn_error};
+use crate::layers::{RemoteSlot, Slot};
 use crate::plan::prepared::Prepared;
 use crate::plan::{prepare, revalidate};
 use crate::quota;
@@ -40,7 +42,7 @@ struct PastQuery {
     at: Timestamp,
     catalog: Arc<Catalog>,
     bound: Option<Bound>,
-    rows: Option<Arc<PastRows>>,
+    rows: Option<Arc<BufferedResult>>,
 }
 
 /// The binder's access to the past for one statement.
@@ -54,6 +56,14 @@ impl<'a> StatementHistory<'a> {
     pub(crate) fn new(backend: &'a Backend, statement: &ParsedStatement) -> Self {
         let is_this = |running: &&PastQueries| backend.call_depth() == 0 && *running.text == *statement.text();
         Self { backend, running: backend.statement.past_queries.as_deref().filter(is_this) }
+    }
+
+    /// Keeps a statement with past rows on the coordinator. A shard that received its text would read only its own.
+    pub(crate) fn restrict(&self, prepared: Prepared) -> Prepared {
+        if self.running.is_some() {
+            prepared.is_shippable.get_or_init(|| false);
+        }
+        prepared
     }
 }
 
@@ -80,12 +90,12 @@ impl History for StatementHistory<'_> {
         let mut all = self.running?.by_clause.borrow_mut();
         let known = all.get_mut(&clause)?;
         known.bound = Some(query);
-        known.rows.as_ref()?.constants().map(<[_]>::to_vec)
+        rows::constants(known.rows.as_ref()?).map(<[_]>::to_vec)
     }
 
     fn large_result(&self, clause: u32) -> Option<Arc<dyn FileRelation>> {
-        let rows: Arc<PastRows> = self.running?.by_clause.borrow().get(&clause)?.rows.clone()?;
-        if rows.constants().is_some() { None } else { Some(rows) }
+        let rows: Arc<BufferedResult> = self.running?.by_clause.borrow().get(&clause)?.rows.clone()?;
+        if rows::constants(&rows).is_some() { None } else { Some(rows) }
     }
 }
 
@@ -118,7 +128,19 @@ async fn run_queries(
 ) -> Result<Completed, Failure> {
     let (types, params, deadline) = (revalidate::params_of(described), &queries.params, backend.statement_deadline());
     let bind = |backend: &mut Backend| prepare::bind_statement(backend, statement, statement.text(), &types);
-    let found = bind(backend)?;
+    let mut found = bind(backend)?;
+    if backend.core.has_remote_tiers() {
+        // A schema change or a move of rows may have been undecided when the catalogs were loaded.
+        let times: Vec<_> = queries.by_clause.borrow().iter().map(|(clause, query)| (*clause, query.at)).collect();
+        for (clause, at) in times {
+            let past = snapshot::begin_past(backend, at, None).await?;
+            backend.core.with_shard(|shard| shard.commit(past.txn)).map_err(txn_error)?;
+            if let Some(catalog) = past.past {
+                queries.by_clause.borrow_mut().entry(clause).and_modify(|query| query.catalog = catalog);
+            }
+        }
+        found = bind(backend)?;
+    }
     if !options.describe {
         check_columns(found.columns(), described.columns())?;
     }
@@ -139,23 +161,24 @@ async fn run_queries(
         let version = prepare::binding_version(backend, &catalog);
         let bound = Bound { params: found.params().to_vec(), ..bound };
         let query = Rc::new(Prepared::new(queries.text.clone(), Some(bound), version));
-        let past = snapshot::begin_past(backend, at, catalog).await?;
+        let past = snapshot::begin_past(backend, at, Some(catalog)).await?;
         // The query counts towards the timeout of the session's own transaction.
         if let Some((end, timeout)) = quota::transaction_deadline(backend).zip(quota::transaction_timeout(backend)) {
             past.timer.get_or_init(|| end - timeout);
         }
-        let outer = std::mem::replace(&mut backend.state, TransactionState::Implicit(past));
+        let participants = std::mem::replace(&mut backend.remote_state, backend.remote.new_state());
+        let outer = (std::mem::replace(&mut backend.state, TransactionState::Implicit(past)), participants);
         if streams {
-            let done = match begin_query(backend, &query) {
-                Ok(()) => select::run_query(backend, query, params, options, deadline, client).await,
-                Err(error) => Err(error.into()),
+            let done = match begin_query(backend, query, params, deadline).await {
+                Ok(query) => select::run_query(backend, query, params, options, deadline, client).await,
+                Err(failure) => Err(failure),
             };
             return_to_present(backend, outer);
             return done;
         }
-        let rows = match begin_query(backend, &query) {
-            Ok(()) => PastRows::read(backend, &query, params, deadline).await,
-            Err(error) => Err(error.into()),
+        let rows = match begin_query(backend, query, params, deadline).await {
+            Ok(query) => rows::read(backend, &query, params, deadline).await,
+            Err(failure) => Err(failure),
         };
         return_to_present(backend, outer);
         let rows = Arc::new(rows?);
@@ -164,10 +187,6 @@ async fn run_queries(
     let rest = bind(backend)?;
     if !options.describe {
         check_columns(rest.columns(), described.columns())?;
-    }
-    // Another replica set would receive the statement's text, and read its own history.
-    if backend.accesses_remote_tables(&rest) {
-        return Err(SqlError::unsupported("time travel in a statement on tables in another tier").into());
     }
     backend.dispatcher.run_statement(backend, rest, params, options, ClientRef::new(client)).await
 }
@@ -196,15 +215,27 @@ fn check_columns(found: Option<&[OutputColumn]>, described: Option<&[OutputColum
         .hint("Write the time as a constant, or use BEGIN AS OF SYSTEM TIME."))
 }
 
-fn begin_query(backend: &mut Backend, query: &Prepared) -> Result<(), SqlError> {
+/// Begins a past query, and returns it with the rows of its remote tables.
+async fn begin_query(
+    backend: &mut Backend,
+    mut query: Rc<Prepared>,
+    params: &[Datum],
+    deadline: Option<Instant>,
+) -> Result<Rc<Prepared>, Failure> {
     backend.begin_statement()?;
-    snapshot::check_past_statement(backend, query)?;
-    activity::take_activity_snapshot(backend, query);
-    Ok(())
+    snapshot::check_past_statement(backend, &query)?;
+    if backend.accesses_remote_tables(&query) {
+        query.is_shippable.get_or_init(|| false);
+        query = backend.remote.gather_remote_rows(backend, query, params, deadline).await?;
+    }
+    activity::take_activity_snapshot(backend, &query);
+    Ok(query)
 }
 
 /// Ends the past transaction and continues the session's own.
-fn return_to_present(backend: &mut Backend, outer: TransactionState) {
+fn return_to_present(backend: &mut Backend, (outer, participants): (TransactionState, Slot<RemoteSlot>)) {
+    backend.remote.on_abort(backend);
+    backend.remote_state = participants;
     backend.statement.scratch.discard_progress();
     if let Some(past) = std::mem::replace(&mut backend.state, outer).take() {
         // It has written nothing, so a failure changes nothing.

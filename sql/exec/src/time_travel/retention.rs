@@ -4,12 +4,13 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use cairn_base::SpaceId;
+use cairn_base::{SpaceId, Timestamp};
 use cairn_sql_catalog::system::activity;
 use cairn_sql_catalog::{Catalog, Oid, history};
 use cairn_sql_types::{Datum, SqlError};
 use cairn_txn::{History, Shard, TimestampFloor};
 
+use super::shards::FollowedChanges;
 use super::snapshot::transaction_id;
 use crate::core::{Core, to_postgres_micros};
 use crate::failure::txn_error;
@@ -24,6 +25,7 @@ pub(crate) struct CoreHistory {
     pub(super) catalogs: RefCell<VecDeque<(CatalogKey, Arc<Catalog>)>>,
     /// Where the search for expired spaces continues.
     next_retired: Cell<SpaceId>,
+    pub(super) followed: FollowedChanges,
 }
 
 impl CoreHistory {
@@ -32,6 +34,7 @@ impl CoreHistory {
             floor: History::timestamp_floor(shard),
             catalogs: RefCell::default(),
             next_retired: Cell::new(SpaceId(0)),
+            followed: FollowedChanges { catalogs: Cell::new(shard.newest()), tables: Cell::new(shard.newest()) },
         }
     }
 }
@@ -39,6 +42,12 @@ impl CoreHistory {
 impl Core {
     /// Returns `cairn_tx()`. A follower does not know how far the leader's clock has come, so it ignores its own.
     pub(crate) fn transaction_boundary(&self) -> i64 {
+        if self.has_remote_tiers() && !self.is_read_only {
+            // The other shards observe this clock.
+            let boundary = self.shared_clock().now().advance(self.clock.wall_micros());
+            self.shared_clock().observe(Timestamp(boundary.0 - 1));
+            return transaction_id(boundary);
+        }
         transaction_id(self.history.floor.boundary(if self.is_read_only { 0 } else { self.clock.wall_micros() }))
     }
 

@@ -11,7 +11,8 @@ use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, io};
 use cairn_txn::{History, Retention, Shard, Txn, TxnError};
 
 use crate::backend::Backend;
-use crate::client::Client;
+use crate::client::{Client, Severity};
+use crate::core::Core;
 use crate::failure::txn_error;
 use crate::transaction::control;
 
@@ -133,6 +134,43 @@ pub async fn commit_changes(
     while core.with_shard(|shard| !History::has_settings_of(shard, index) && shard.poisoned().is_none()) {
         backend.interruptible(backend.statement_deadline(), core.sleep(Duration::from_millis(1))).await?;
     }
+    core.with_shard(|shard| History::advance(shard));
+    if let Err(error) = backend.interruptible(None, backend.remote.share_history_limits(&core)).await? {
+        let warning = SqlError::new(SqlState::WARNING, "a replica set will get the new history limits later");
+        client.notice(Severity::Warning, &warning.detail(error.fields().message.clone()));
+    }
+    Ok(())
+}
+
+/// The retention and the memory limit that the catalog shard gives its shards. `None` leaves one to their configuration.
+#[doc(hidden)]
+pub type ShardLimits = [Option<u64>; 2];
+
+/// Returns the limits for the other shards.
+#[doc(hidden)]
+pub fn shard_limits(core: &Core) -> ShardLimits {
+    let (Retention { micros, bytes }, shared) =
+        (core.with_shard(|shard| History::status(shard)).retention, core.shared.borrow());
+    let is_set = |setting: &HistorySetting| setting.value_in(shared.system_settings()).is_some();
+    [(micros > 0 || is_set(&SETTINGS[0])).then_some(micros), is_set(&SETTINGS[1]).then_some(bytes)]
+}
+
+/// Stores the limits on a shard, where they take effect at once.
+#[doc(hidden)]
+pub async fn store_shard_limits(core: &Core, limits: ShardLimits) -> Result<(), SqlError> {
+    let stored = core.in_catalog_transaction(|shard, txn| {
+        for (setting, limit) in SETTINGS.iter().zip(limits) {
+            let mut row = Vec::new();
+            let exists = shard.get(txn, COUNTERS, setting.key, &mut row)?;
+            match limit.map(u64::to_be_bytes) {
+                Some(new) if row != new => shard.put_covered(txn, COUNTERS, setting.key, &new)?,
+                None if exists => shard.delete_covered(txn, COUNTERS, setting.key)?,
+                _ => {}
+            }
+        }
+        Ok(())
+    });
+    stored.await?;
     core.with_shard(|shard| History::advance(shard));
     Ok(())
 }

@@ -13,10 +13,11 @@ use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, io};
 use cairn_txn::{Access, History, HistoryError, Txn};
 
+use super::shards;
 use crate::backend::Backend;
 use crate::core::reader::retry_on_primary_error;
-use crate::core::{from_postgres_micros, to_postgres_micros};
-use crate::failure::{catalog_error, txn_error};
+use crate::core::{Core, from_postgres_micros, to_postgres_micros};
+use crate::failure::{catalog_error, serialization_failure, txn_error};
 use crate::plan::prepared::Prepared;
 use crate::transaction::control;
 use crate::transaction::state::ActiveTransaction;
@@ -92,6 +93,10 @@ fn begin_at(backend: &Backend, at: Timestamp) -> Result<(Txn, LogIndex), SqlErro
         return Err(error.hint("Ask for an earlier time, or connect to the leader."));
     }
     core.with_shard(|shard| History::begin_at(shard, at)).map_err(|error| match error {
+        HistoryError::Off if backend.is_participant() => {
+            SqlError::new(SNAPSHOT_TOO_OLD, "cannot read the past because a replica set retains no history")
+                .hint("An external replica set needs its own instance.history.seconds.")
+        }
         HistoryError::Off => SqlError::new(SNAPSHOT_TOO_OLD, "cannot read the past because no history is retained")
             .hint("Turn history on with ALTER SYSTEM SET cairn.history_retention = '1 hour'."),
         HistoryError::Expired(horizon) => {
@@ -108,24 +113,34 @@ fn begin_at(backend: &Backend, at: Timestamp) -> Result<(Txn, LogIndex), SqlErro
 
 /// Returns the catalog of the session's database at `at`, with the current privileges.
 pub(super) fn catalog_at(backend: &Backend, at: Timestamp) -> Result<Arc<Catalog>, SqlError> {
-    let ((txn, _), current) = (begin_at(backend, at)?, backend.database.catalog());
-    let mut cached = backend.core.history.catalogs.borrow_mut();
-    backend.core.with_shard(|shard| {
-        let mut load = || {
+    let (txn, _) = begin_at(backend, at)?;
+    let Some(catalog) = load_catalog(&backend.core, txn, &backend.database.catalog())? else {
+        let message = format!("database \"{}\" did not exist at the requested time", backend.settings.database);
+        return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message));
+    };
+    Ok(with_expiry_time(catalog, at))
+}
+
+/// Loads an earlier version of the `current` catalog, and ends the transaction that sees it. Returns `None` if the
+/// database did not exist.
+pub(super) fn load_catalog(core: &Core, mut txn: Txn, current: &Catalog) -> Result<Option<Arc<Catalog>>, SqlError> {
+    let mut cached = core.history.catalogs.borrow_mut();
+    core.with_shard(|shard| {
+        let mut load = || -> Result<Option<Arc<Catalog>>, SqlError> {
+            shards::add_decided_commits(shard, &mut txn)?;
             let Some(fingerprint) = history::fingerprint(shard, &txn, current.home).map_err(catalog_error)? else {
-                let message = format!("database \"{}\" did not exist at the requested time", backend.settings.database);
-                return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message));
+                return Ok(None);
             };
             let key = (current.home.database, current.version, fingerprint);
             if let Some((_, catalog)) = cached.iter().find(|(known, _)| *known == key) {
-                return Ok(catalog.clone());
+                return Ok(Some(catalog.clone()));
             }
-            let catalog = Arc::new(history::load_past(shard, &txn, &current).map_err(catalog_error)?);
+            let catalog = Arc::new(history::load_past(shard, &txn, current).map_err(catalog_error)?);
             cached.truncate(CATALOGS_MAX - 1);
             cached.push_front((key, catalog.clone()));
-            Ok(catalog)
+            Ok(Some(catalog))
         };
-        let catalog = load().map(|catalog| with_expiry_time(catalog, at));
+        let catalog = load();
         shard.commit(txn).map_err(txn_error).and(catalog)
     })
 }
@@ -140,14 +155,16 @@ fn with_expiry_time(mut catalog: Arc<Catalog>, at: Timestamp) -> Arc<Catalog> {
     catalog
 }
 
-/// Begins a past transaction, once all commits that it sees are durable. `catalog` is the one at `at`.
+/// Begins a past transaction, once all commits that it sees are durable. `catalog` is the one at `at`, if it is known.
 pub(super) async fn begin_past(
     backend: &mut Backend,
     at: Timestamp,
-    catalog: Arc<Catalog>,
+    catalog: Option<Arc<Catalog>>,
 ) -> Result<ActiveTransaction, SqlError> {
-    let (txn, newest) = begin_at(backend, at)?;
-    control::wait_durable(backend, newest).await?;
+    let (mut txn, newest) = begin_at(backend, at)?;
+    backend.interruptible(backend.statement_deadline(), shards::add_late_commits(&backend.core, &mut txn)).await??;
+    control::wait_durable(backend, newest.max(txn.newest_read())).await?;
+    let catalog = catalog.map_or_else(|| catalog_at(backend, at), Ok)?;
     let active = ActiveTransaction::new(txn, IsolationLevel::RepeatableRead, Access::ReadOnly);
     Ok(ActiveTransaction { past: Some(catalog), has_run_statement: true, ..active })
 }
@@ -164,11 +181,15 @@ pub(crate) fn check_past_statement(backend: &Backend, prepared: &Prepared) -> Re
 pub(crate) fn check_past_table(backend: &Backend, table: Oid) -> Result<(), SqlError> {
     let catalog = backend.catalog();
     let Some(table) = catalog.table(table) else { return Ok(()) };
-    if !table.clusters.is_empty() {
-        return Err(SqlError::unsupported(format!("time travel on table \"{}\" in another tier", table.name)));
+    if let Some(set) = table.clusters.iter().find(|set| !backend.core.replica_sets.borrow().contains(set)) {
+        let message = format!("table \"{}\" at the requested time is no longer retained", table.name);
+        return Err(SqlError::new(SNAPSHOT_TOO_OLD, message).detail(format!("Replica set \"{set}\" has been removed.")));
     }
     // A leader with a shorter history may have removed it.
     if backend.core.with_shard(|shard| table.spaces().any(|space| History::is_dropped(shard, space))) {
+        if backend.state.active_ref().is_some_and(|active| !active.txn.is_in_past()) {
+            return Err(serialization_failure(format!("table \"{}\" has changed since the snapshot", table.name)));
+        }
         let message = format!("table \"{}\" at the requested time is no longer retained", table.name);
         return Err(SqlError::new(SNAPSHOT_TOO_OLD, message));
     }

@@ -128,7 +128,9 @@ pub async fn wait_for_in_doubt_writes(
 /// it.
 pub(crate) fn check_snapshot_covers_resolved_commits(backend: &Backend, prepared: &Prepared) -> Result<(), SqlError> {
     let resolved = backend.core.in_doubt.resolved_commits.borrow();
-    let Some(active) = backend.state.active_ref().filter(|_| !resolved.is_empty()) else { return Ok(()) };
+    let Some(active) = backend.state.active_ref().filter(|active| !resolved.is_empty() && active.past.is_none()) else {
+        return Ok(());
+    };
     let catalog = backend.catalog();
     let mut tables = prepared.tables().iter().filter_map(|used| catalog.table(used.table));
     match tables.find(|table| resolved.get(&table.space).is_some_and(|at| active.txn.snapshot() < *at)) {

@@ -1,0 +1,43 @@
+//! A tier without rows. `CAIRN_CALLS` sets the number of calls, whose CPU times are printed.
+
+use cairn_tests::{Cluster, Server, number};
+
+use super::*;
+
+/// Returns the CPU time of a server, in clock ticks.
+fn cpu_ticks(server: &Server) -> u64 {
+    let stat = std::fs::read_to_string(format!("/proc/{}/stat", server.pid())).expect("it runs");
+    stat.split(' ').skip(13).take(2).map(|ticks| ticks.parse::<u64>().expect("a number")).sum()
+}
+
+#[test]
+fn routines_run_on_the_compute_instance() {
+    let mut cluster = Cluster::start_with(
+        1,
+        &[("cluster.tier.hot.replication_factor", "1"), ("cluster.tier.compute.bucket_count", "0")],
+    );
+    (0..2).for_each(|_| cluster.add_hot());
+    let mut instance = cluster.another(1);
+    instance.set_parameter("instance.tier", "compute");
+    cluster.admit(instance);
+    let mut admin = cluster.connect(0);
+    create_bank(&mut admin, "hot");
+    admin.ok("create function score(key int) returns bigint language plpgsql as $$
+              declare total bigint := (select balance from account where id = key);
+              begin
+                  for step in 1..20000 loop total := total + step % 2; end loop;
+                  update account set balance = total where id = key;
+                  return total;
+              end $$");
+    let (mut client, before) = (cluster.connect_accepted(3), Vec::from_iter(cluster.instances.iter().map(cpu_ticks)));
+    for call in 0..number("CAIRN_CALLS", 10) {
+        assert_eq!(
+            client.ok(&format!("select score({})", 1 + call % 60)).value(),
+            (10_000 * (1 + call / 60)).to_string()
+        );
+    }
+    let used =
+        Vec::from_iter(cluster.instances.iter().zip(before).map(|(instance, before)| cpu_ticks(instance) - before));
+    println!("CPU ticks of the storage instances: {:?}; of the compute instance: {}", &used[..3], used[3]);
+    assert_eq!(admin.ok("select sum(handovers) from cairn_stat_shards").value(), "0");
+}
