@@ -131,6 +131,18 @@ pub trait Engine: Send + Sync + fmt::Debug {
     /// No watermark so far has exceeded `horizon`.
     fn retain_history(&self, _horizon: Timestamp) {}
 
+    /// Visits the key and the timestamp of every put and delete above `after` and up to `upto`, until `visit` returns
+    /// `false`. The watermark stays at or below `after`. Returns whether it has visited all, which by default it cannot.
+    fn visit_changes(
+        &self,
+        _space: SpaceId,
+        _after: Timestamp,
+        _upto: Timestamp,
+        _visit: &mut dyn FnMut(&[u8], Timestamp) -> bool,
+    ) -> Result<bool, EngineError> {
+        Ok(false)
+    }
+
     /// Returns a running total of the memory that writes have added to the history. Must not block.
     fn history_bytes(&self) -> u64 {
         0

@@ -10,7 +10,7 @@ use cairn_engine_api::{
 
 use crate::blocks::BLOCK_KEYS;
 use crate::checkpoint::Checkpoints;
-use crate::checkpoint_file::CheckpointStore;
+use crate::checkpoint_file::{CheckpointStore, visit_changes};
 use crate::config::MemtxConfig;
 use crate::cursor::SpaceCursor;
 use crate::directory::Directory;
@@ -120,6 +120,17 @@ impl Engine for Memtx {
 
     fn retain_history(&self, horizon: Timestamp) {
         self.retention.set_horizon(horizon);
+    }
+
+    fn visit_changes(
+        &self,
+        space: SpaceId,
+        after: Timestamp,
+        upto: Timestamp,
+        visit: &mut dyn FnMut(&[u8], Timestamp) -> bool,
+    ) -> Result<bool, EngineError> {
+        let shared = self.directory.share(space, &pin()).ok_or(EngineError::NoSuchSpace(space))?;
+        Ok(visit_changes(&shared, after, upto, visit))
     }
 
     fn history_bytes(&self) -> u64 {

@@ -45,6 +45,34 @@ pub(crate) fn count(store: &Store, number: Number, max: u64) -> u64 {
     rows
 }
 
+/// Implements [`cairn_engine_api::Engine::visit_changes`].
+pub(crate) fn visit_changes(
+    store: &Store,
+    space: SpaceId,
+    after: Timestamp,
+    upto: Timestamp,
+    visit: &mut dyn FnMut(&[u8], Timestamp) -> bool,
+) -> Result<bool, EngineError> {
+    /// The sequence number and the type that end an internal key of RocksDB.
+    const FOOTER_BYTES: usize = 8;
+    let number = store.catalog().find(space)?;
+    let mut options = Depth::Uncached.options(upto);
+    // The iterator then returns every version, with its internal key.
+    options.set_iter_start_ts(after.next().0.to_le_bytes());
+    let mut iterator = between(store, number.start(), number.end(), options);
+    iterator.seek_to_first();
+    while let Some(internal) = iterator.key() {
+        let version = internal
+            .get(PREFIX..internal.len().saturating_sub(FOOTER_BYTES))
+            .and_then(|rest| rest.split_last_chunk::<8>());
+        if !version.is_some_and(|(key, at)| visit(key, Timestamp(u64::from_le_bytes(*at)))) {
+            return Ok(false);
+        }
+        iterator.next();
+    }
+    iterator.status().map(|()| true).map_err(|error| Depth::Uncached.explain("scan vinyl", error))
+}
+
 /// Creates a RocksDB iterator over the stored keys from `start` up to, but excluding, `end`.
 fn between(store: &Store, start: Vec<u8>, end: Vec<u8>, mut options: ReadOptions) -> DBRawIterator<'_> {
     options.set_iterate_lower_bound(start);

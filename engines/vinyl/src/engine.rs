@@ -252,6 +252,16 @@ impl Engine for Vinyl {
         self.store.floor()
     }
 
+    fn visit_changes(
+        &self,
+        space: SpaceId,
+        after: Timestamp,
+        upto: Timestamp,
+        visit: &mut dyn FnMut(&[u8], Timestamp) -> bool,
+    ) -> Result<bool, EngineError> {
+        cursor::visit_changes(&self.store, space, after, upto, visit)
+    }
+
     fn collect(&self, watermark: Timestamp) -> Result<bool, EngineError> {
         self.collector.collect(watermark)
     }

@@ -39,7 +39,7 @@ pub enum Kind {
     Rows = 7,
     /// The end of a snapshot.
     End = 8,
-    /// Committed entries, for an archiver.
+    /// Committed entries, for an archiver. In a snapshot, the commits since the history horizon.
     History = 9,
     /// The leader's log no longer contains the entries that the archiver asked for.
     Gone = 10,

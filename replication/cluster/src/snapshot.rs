@@ -24,10 +24,11 @@ use crate::directory::seal_snapshot;
 use crate::frames::{self, Kind};
 use crate::os::lower_thread_priority;
 use crate::replica::{Replica, SNAPSHOT_TICKS};
+use crate::snapshot_history::{self, SnapshotHistory};
 use crate::storage::{apply_to_all, checkpoint_all};
 
 /// Approximate size of a batch of rows.
-const BATCH_BYTES: usize = 1 << 20;
+pub(crate) const BATCH_BYTES: usize = 1 << 20;
 /// Capacity of the queue between the connection and the scanning or loading thread, in batches.
 const BATCHES_MAX: usize = 4;
 /// The longest pause between two batches.
@@ -50,7 +51,12 @@ struct Source {
 }
 
 /// Sends a snapshot to a member. That for an arbiter has no rows. After an error the receiver must ask again.
-pub(crate) async fn send(replica: &Rc<Replica>, member: u64, stream: &mut TcpTransport) -> Result<(), Error> {
+pub(crate) async fn send(
+    replica: &Rc<Replica>,
+    member: u64,
+    with_history: bool,
+    stream: &mut TcpTransport,
+) -> Result<(), Error> {
     // Backups and archivers have no member ID, so each gets a random one outside the range of members.
     let (is_backup, member) = (member == 0, if member == 0 { rand::random::<u64>() | 1 << 63 } else { member });
     if replica.group().members().is_arbiter(member) {
@@ -61,7 +67,7 @@ pub(crate) async fn send(replica: &Rc<Replica>, member: u64, stream: &mut TcpTra
         return frames::write(stream, Kind::End, &[]).await.map_err(Error::from);
     }
     let source = take_snapshot(replica).await?;
-    let sent = send_rows(replica, member, &source, stream).await;
+    let sent = send_rows(replica, member, &source, with_history, stream).await;
     let ticks = match sent {
         Ok(()) if is_backup => ARCHIVER_TICKS,
         Ok(()) => SNAPSHOT_TICKS,
@@ -131,6 +137,7 @@ async fn send_rows(
     replica: &Rc<Replica>,
     member: u64,
     source: &Source,
+    with_history: bool,
     stream: &mut TcpTransport,
 ) -> Result<(), Error> {
     let base = replica
@@ -138,18 +145,24 @@ async fn send_rows(
         .ok_or_else(|| Error::Snapshot("the membership changed during the snapshot".to_owned()))?;
     send_base(stream, source.at.at, &base).await?;
     let (view, spaces) = (source.view.clone(), source.spaces.clone());
+    let open = || replica.with_shard(|shard| SnapshotHistory::open(shard, source.at.at)).flatten();
+    let (history, _protection) = with_history.then(open).flatten().unzip();
     let (sender, mut batches) = mpsc::channel(BATCHES_MAX);
     let scan = tokio::task::spawn_blocking(move || {
         lower_thread_priority();
-        let mut all = true;
+        let history = history.and_then(|history| history.list(&spaces));
+        let (view, mut all) = (history.as_ref().map_or(&view, |history| &history.view), true);
         for (space, options) in &spaces {
-            all &= scan(&view, *space, options, |batch| sender.blocking_send(batch).is_ok())?;
+            all &= scan(view, *space, options, |batch| sender.blocking_send((Kind::Rows, batch)).is_ok())?;
+        }
+        if let Some(history) = &history {
+            all &= history.send(&spaces, |batch| sender.blocking_send((Kind::History, batch.into())).is_ok())?;
         }
         Ok::<_, EngineError>(all)
     });
     let mut began = Instant::now();
-    while let Some(batch) = batches.recv().await {
-        let written = tokio::time::timeout(STALL_MAX, frames::write(stream, Kind::Rows, &batch)).await;
+    while let Some((kind, batch)) = batches.recv().await {
+        let written = tokio::time::timeout(STALL_MAX, frames::write(stream, kind, &batch)).await;
         written.map_err(|_| Error::Snapshot("the receiver stopped reading".to_owned()))??;
         replica.group_mut().extend_hold(member, batch.len());
         // Throttles the transfer to two fifths of the time, and leaves the rest to clients.
@@ -240,23 +253,26 @@ pub async fn receive(stream: &mut TcpTransport, directory: &Path, engines: Vec<R
     ));
     let base = Base::take(header.slice(8..))?;
     let index = LogIndex(base.index);
-    let (sender, batches) = crossbeam_channel::bounded::<bytes::Bytes>(BATCHES_MAX);
+    let (sender, batches) = crossbeam_channel::bounded::<(u8, bytes::Bytes)>(BATCHES_MAX);
     // Loading may block, so it runs on its own thread.
     let load = tokio::task::spawn_blocking(move || {
         lower_thread_priority();
-        let mut nth = 0;
-        for batch in batches {
-            nth += 1;
+        let mut stamp = Stamp { at: Timestamp::ZERO, index: LogIndex::ZERO, watermark: Timestamp::ZERO };
+        for (kind, batch) in batches {
+            if kind == Kind::History as u8 {
+                snapshot_history::apply(&engines, &batch, &mut stamp)?;
+                continue;
+            }
             // These timestamps and indexes are below those of all later log entries.
-            let stamp = Stamp { at: Timestamp(nth), index: LogIndex(nth), watermark: Timestamp::ZERO };
+            (stamp.at, stamp.index) = (Timestamp(stamp.at.0 + 1), LogIndex(stamp.index.0 + 1));
             apply_to_all(&engines, &batch, stamp)?;
         }
         checkpoint_all(&engines, Persisted { index, at })
     });
     let whole = loop {
         match frames::read(stream).await {
-            Ok((kind, batch)) if kind == Kind::Rows as u8 => {
-                let mut batch = Some(batch);
+            Ok((kind, batch)) if kind == Kind::Rows as u8 || kind == Kind::History as u8 => {
+                let mut batch = Some((kind, batch));
                 while let Some(next) = batch.take() {
                     match sender.try_send(next) {
                         Err(crossbeam_channel::TrySendError::Full(next)) => {

@@ -173,6 +173,27 @@ fn random_points_match_the_record_across_failovers() {
 }
 
 #[test]
+fn a_replica_that_joins_by_snapshot_has_the_history() {
+    let mut cluster = Cluster::bootstrap(2);
+    let mut client = cluster.connect(0);
+    client.ok("alter system set cairn.history_retention = '1 hour'");
+    let mut recorder = Recorder::new(&mut client);
+    recorder.record(&mut client, 30);
+    client.ok("checkpoint");
+    recorder.record(&mut client, 30);
+    let joiner = cluster.another(2);
+    cluster.admit(joiner);
+    cluster.wait_until_healthy(2);
+    recorder.record(&mut cluster.connect(0), 5);
+    cairn_tests::eventually(60, "the new replica leads", || {
+        cluster.leader() == 1 || cluster.command(&["transfer-leadership"]).is_ok()
+    });
+    let mut client = cluster.connect(1);
+    recorder.check(&mut client, number("CAIRN_PAST_READS", 400) / 4);
+    assert_eq!(client.err("select 1 from pg_class as of system time '-50 min'"), "72000");
+}
+
+#[test]
 fn followers_retain_the_commits_right_after_history_is_turned_on() {
     let mut cluster = Cluster::start_with(3, &[("cluster.election_timeout_ms", "3000")]);
     let leader = cluster.leader();

@@ -120,7 +120,11 @@ pub(super) fn write_history(
     for space in spaces.iter().filter(|_| preamble.snapshot < newest) {
         let mut from = Some(Bound::Unbounded);
         while let Some(start) = from {
-            from = encode_some(space, &start, (preamble.snapshot, newest), &mut buffer).map(Bound::Excluded);
+            let last = visit_some(space, &start, (preamble.snapshot, newest), |key, versions| {
+                encode_key(space.id, key, versions, preamble.snapshot, &mut buffer);
+                buffer.len() < WRITE_BYTES_MIN
+            });
+            from = last.map(Bound::Excluded);
             if buffer.len() >= WRITE_BYTES_MIN {
                 file.write_at(&buffer, written)?;
                 let end = written + buffer.len() as u64;
@@ -138,28 +142,45 @@ pub(super) fn write_history(
     file.sync_data()
 }
 
-/// Encodes the changed keys among the next few. Returns the last key examined, or `None` at the end of the space.
-fn encode_some(
+/// Implements [`cairn_engine_api::Engine::visit_changes`].
+pub(crate) fn visit_changes(
+    space: &Space,
+    after: Timestamp,
+    upto: Timestamp,
+    visit: &mut dyn FnMut(&[u8], Timestamp) -> bool,
+) -> bool {
+    let (mut from, mut goes_on) = (Some(Bound::Unbounded), true);
+    while let Some(start) = from.filter(|_| goes_on) {
+        let last = visit_some(space, &start, (after, upto), |key, versions| {
+            goes_on = versions.iter().all(|(at, _)| *at <= after || visit(key, *at));
+            goes_on
+        });
+        from = last.map(Bound::Excluded);
+    }
+    goes_on
+}
+
+/// Visits the changed keys among the next few, until `visit` returns `false`. Returns the last key examined, or `None` at
+/// the end of the space.
+fn visit_some(
     space: &Space,
     from: &Bound<Vec<u8>>,
     (horizon, newest): (Timestamp, Timestamp),
-    out: &mut Vec<u8>,
+    mut visit: impl FnMut(&[u8], &[Version<'_>]) -> bool,
 ) -> Option<Vec<u8>> {
     let guard = pin();
     let range = KeyRange { start: from.as_ref().map(Vec::as_slice), end: Bound::Unbounded };
     let mut keys = 0;
     walk_merged(space, range, Direction::Forward, GROUP_KEYS_MAX, &guard, |head, in_block| {
-        match (head.and_then(|head| head.visible(newest)), in_block) {
-            (Some(version), _) if version.at() > horizon => {
-                encode_key(space.id, version.key(), &versions(version, in_block, horizon), horizon, out);
-            }
+        let goes_on = match (head.and_then(|head| head.visible(newest)), in_block) {
+            (Some(version), _) if version.at() > horizon => visit(version.key(), &versions(version, in_block, horizon)),
             (None, Some(key)) if horizon < key.at && key.at <= newest => {
-                encode_key(space.id, &key.joined(), &[(key.at, Some(EMPTY_ROW))], horizon, out);
+                visit(&key.joined(), &[(key.at, Some(EMPTY_ROW))])
             }
-            _ => {}
-        }
+            _ => true,
+        };
         keys += 1;
-        let is_full = keys == KEYS_PER_PIN || out.len() >= WRITE_BYTES_MIN;
+        let is_full = keys == KEYS_PER_PIN || !goes_on;
         if is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })
 }

@@ -26,7 +26,7 @@ mod window;
 mod write;
 
 pub(crate) use evacuation::Windows;
-pub(crate) use history::{HistoryFile, PastRow, Versions};
+pub(crate) use history::{HistoryFile, PastRow, Versions, visit_changes};
 pub(crate) use store::{CheckpointStore, Loaded};
 
 use std::fmt::Display;
