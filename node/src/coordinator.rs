@@ -42,6 +42,7 @@ pub(crate) fn open(
     }
     let listener = reception::new(&context.config, coordinator.core(), context.accepted.clone(), None)?;
     let endpoint = reception::endpoint(&context.config, listener, None, context.resources.login_services());
+    coordinator.core().maintain_plugins();
     accept_clients(replica, endpoint, coordinator);
     Ok(())
 }

@@ -76,6 +76,11 @@ impl Cluster for PluginCluster {
         self.remote.reach_plugin_agent(address.to_owned())
     }
 
+    fn connect_for_calls(&self, address: &str) -> LocalFuture<Option<Box<dyn PeerConnection>>> {
+        let reached = self.remote.reach_plugin_calls(address);
+        Box::pin(async move { reached.await.ok() })
+    }
+
     fn confirm_lease(&self) -> LocalFuture<bool> {
         match &self.lease {
             Some(lease) if !lease.holds() => lease.regained(),

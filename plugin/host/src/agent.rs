@@ -1,25 +1,29 @@
 //! The services of one instance. The agent outlives changes of leader, and follows the coordinator that connected last.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::time::{Duration, Instant};
 
-use cairn_plugin::messages::{Event, Reply};
+use cairn_plugin::messages::{Event, Reply, Rpc};
 use cairn_plugin::{HttpRequest, HttpResponse, Instance, ServiceEvent, Value};
+use cairn_sql_exec::core::LocalFuture;
 use cairn_sql_exec::core::replica_sets::PeerConnection;
 use cairn_sql_types::SqlError;
 use tokio::sync::{Semaphore, watch};
-use tokio::time::{sleep, timeout, timeout_at};
+use tokio::time::{sleep, timeout};
 
+use crate::call_chains::Depth;
 use crate::error::{Result, about, error, link_lost};
 use crate::link::{Channel, Link};
+use crate::local::LocalCoordinator;
 use crate::protocol::{Answer, Assignment, Invocation, Message, RemoteError, Report, ServiceReport, unexpected};
 use crate::remote_transaction::RemoteTransaction;
+use crate::routines::check_depth;
 use crate::runner::{Loaded, Runner, timed_out};
 use crate::supervision::{Conditions, State, Supervisor};
 use crate::usage::{ServiceId, lock};
-use crate::version::Deployment;
+use crate::version::{Deployment, VersionId};
 use crate::{Plugins, store};
 
 /// The number of a service's requests and jobs that run at once. Others wait.
@@ -35,6 +39,10 @@ const STOP_WAIT: Duration = Duration::from_secs(2);
 pub struct Agent {
     pub(crate) runner: Runner,
     link: watch::Sender<Option<Rc<Link>>>,
+    /// Whether the link is to this instance itself, as the catalog leader.
+    is_on_leader: Cell<bool>,
+    pub(crate) local: OnceCell<LocalCoordinator>,
+    this: Weak<Self>,
     services: RefCell<BTreeMap<ServiceId, Service>>,
     is_stopping: Cell<bool>,
 }
@@ -44,6 +52,8 @@ struct Service {
     supervisor: Supervisor,
     is_enabled: bool,
     is_busy: bool,
+    /// Whether its transactions begin on the catalog leader, because one could not be replayed there.
+    needs_leader: bool,
     error: Option<SqlError>,
     calls: Rc<Semaphore>,
 }
@@ -52,8 +62,11 @@ impl Agent {
     /// Creates the agent of an instance. Without `has_network`, plugins cannot send HTTP requests.
     pub fn new(plugins: Plugins, name: String, tier: String, has_network: bool) -> Rc<Self> {
         let runner = Runner::new(plugins, Instance { name, tier, is_leader: false }, has_network);
-        Rc::new(Self {
+        Rc::new_cyclic(|this| Self {
             runner,
+            is_on_leader: Cell::new(false),
+            local: OnceCell::new(),
+            this: this.clone(),
             link: watch::Sender::new(None),
             services: RefCell::default(),
             is_stopping: Cell::new(false),
@@ -62,10 +75,11 @@ impl Agent {
 
     /// Serves a coordinator on an authenticated connection.
     pub fn accept(self: &Rc<Self>, stream: Box<dyn PeerConnection>) {
-        self.attach(Channel::over(stream));
+        self.attach(Channel::over(stream), false);
     }
 
-    pub(crate) fn attach(self: &Rc<Self>, channel: Channel) {
+    pub(crate) fn attach(self: &Rc<Self>, channel: Channel, is_on_leader: bool) {
+        self.is_on_leader.set(is_on_leader);
         let agent = self.clone();
         let link = Link::start(channel, move |message| {
             let agent = agent.clone();
@@ -82,7 +96,61 @@ impl Agent {
         }
     }
 
-    async fn open_link(&self) -> Result<Rc<Link>> {
+    /// Serves the remote procedure calls of another instance on an authenticated connection.
+    #[doc(hidden)]
+    pub fn accept_calls(self: &Rc<Self>, stream: Box<dyn PeerConnection>) {
+        let agent = self.clone();
+        Link::start(Channel::over(stream), move |message| {
+            let agent = agent.clone();
+            Box::pin(async move {
+                let Message::Rpc(caller, rpc, depth) = message else { return unexpected() };
+                let reply = agent.call_own_service(&caller, &rpc, depth).await;
+                reply.map(|reply| Answer::Reply(reply.unwrap_or(Reply::Nothing)))
+            })
+        });
+    }
+
+    /// Returns the instance's own coordinator, if it can spare a message to the catalog leader.
+    pub(crate) fn local_coordinator(&self) -> Option<&LocalCoordinator> {
+        self.local.get().filter(|local| !self.is_on_leader.get() && local.is_usable())
+    }
+
+    /// Makes a remote procedure call: directly if possible, and otherwise through the catalog leader.
+    pub(crate) fn call(self: Rc<Self>, caller: VersionId, rpc: Rpc, depth: Depth) -> LocalFuture<Result<Reply>> {
+        // As a task, a nested call adds nothing to its caller's stack.
+        let task = tokio::task::spawn_local(async move {
+            if let Some(local) = self.local_coordinator().filter(|_| !depth.has_caller_in_chain()) {
+                check_depth(&caller, depth)?;
+                if let Some(reply) = self.call_own_service(&caller, &rpc, depth).await? {
+                    return Ok(reply);
+                }
+                if let Some(reply) = local.call_peer(&caller, &rpc, depth).await? {
+                    return Ok(reply);
+                }
+            }
+            self.open_link().await?.call(Message::Rpc(caller, rpc, depth)).await
+        });
+        Box::pin(async move { task.await.map_err(|_| link_lost())? })
+    }
+
+    /// Runs a remote procedure if this instance is a target and runs the service.
+    async fn call_own_service(&self, caller: &VersionId, rpc: &Rpc, depth: Depth) -> Result<Option<Reply>> {
+        let serves = |((version, name), service): &(&ServiceId, &Service)| {
+            service.is_ready()
+                && (version.database, &version.name, name) == (caller.database, &caller.name, &rpc.service)
+        };
+        let service = self.services.borrow().iter().find(serves).map(|(id, _)| id.clone());
+        let Some((service, local)) = service.zip(self.local_coordinator()) else { return Ok(None) };
+        if !local.is_target(&self.runner.instance.borrow().name, caller, &rpc.target)? {
+            return Ok(None);
+        }
+        let (handler, event) = (rpc.method.clone(), Event::Rpc(rpc.payload.clone()));
+        let reply = self.invoke(Invocation { service, handler, event, depth, claim: None }).await?;
+        // An empty reply would offer the call to the next instance.
+        Ok(Some(if matches!(reply, Reply::Nothing) { Reply::Value(Value::Null) } else { reply }))
+    }
+
+    pub(crate) async fn open_link(&self) -> Result<Rc<Link>> {
         let mut links = self.link.subscribe();
         let wait = if links.borrow().is_some() { LEADER_WAIT } else { FIRST_LINK_WAIT };
         let found = timeout(wait, links.wait_for(|link| link.as_ref().is_some_and(|link| link.is_open()))).await;
@@ -97,21 +165,25 @@ impl Agent {
         request: HttpRequest,
         is_member: bool,
     ) -> Result<Option<HttpResponse>> {
-        let link = match self.open_link().await {
-            Err(_) if !is_member => return Ok(None),
-            Err(_) if self.link.borrow().is_none() => {
-                return Err(error(b"57P03", "the cluster has no plugins, or its leader has not reached this instance"));
-            }
-            link => link?,
-        };
         let serves = |((version, name), service): &(&ServiceId, &Service)| {
-            let is_ready = service.is_enabled && service.supervisor.state() == State::Running;
-            is_ready && version.name == plugin && service.deployment.route(request.path()) == Some(name)
+            service.is_ready() && version.name == plugin && service.deployment.route(request.path()) == Some(name)
         };
         let local = self.services.borrow().iter().find(serves).map(|(id, _)| id.clone());
         let reply = match local {
             Some(service) => self.invoke(Invocation::of(service, Event::Http(request))).await?,
-            None => link.call(Message::Http(plugin.to_owned(), request)).await?,
+            None => {
+                let link = match self.open_link().await {
+                    Err(_) if !is_member => return Ok(None),
+                    Err(_) if self.link.borrow().is_none() => {
+                        return Err(error(
+                            b"57P03",
+                            "the cluster has no plugins, or its leader has not reached this instance",
+                        ));
+                    }
+                    link => link?,
+                };
+                link.call(Message::Http(plugin.to_owned(), request)).await?
+            }
         };
         Ok(if let Reply::Http(response) = reply { Some(response) } else { None })
     }
@@ -125,6 +197,7 @@ impl Agent {
             sleep(Duration::from_millis(2)).await;
         }
         self.link.borrow().iter().for_each(|link| link.close());
+        self.local.get().iter().for_each(|local| local.link.close());
     }
 
     fn assign(self: &Rc<Self>, assignment: Assignment) -> Report {
@@ -220,8 +293,15 @@ impl Agent {
     /// Runs a handler in a transaction of its own, and again after a conflict or a change of leader.
     async fn run(&self, deployment: Rc<Deployment>, invocation: Invocation) -> Result<Reply> {
         let usage = self.runner.usage.of(&deployment.id, &invocation.service.1);
-        let (link, id) = (self.open_link().await?, deployment.id.clone());
-        let read_piece = async move |path: &String, piece| match link
+        if self.local_coordinator().is_none() {
+            // An instance without a catalog lease or a link could not learn that its service was disabled.
+            self.open_link().await?;
+        }
+        let agent = self.this.upgrade().expect("the agent is running");
+        let (reader, id) = (agent.clone(), deployment.id.clone());
+        let read_piece = async move |path: &String, piece| match reader
+            .open_link()
+            .await?
             .call(Message::ReadPiece(id.clone(), path.clone(), piece))
             .await?
         {
@@ -232,9 +312,20 @@ impl Agent {
         let plugin = Loaded { program: self.runner.programs.of_plugin(&deployment, read).await?, deployment, usage };
         let (deadline, mut pause) = (Instant::now() + plugin.deployment.timeout, Duration::from_millis(1));
         let error = loop {
-            let link = timeout_at(deadline.into(), self.open_link()).await.map_err(|_| link_lost())??;
-            let mut transaction = RemoteTransaction::new(link, &plugin.deployment, invocation.depth.nested(), deadline);
-            match transaction.run(&self.runner, &plugin, &invocation).await {
+            let may_run_locally = !invocation.depth.has_caller_in_chain()
+                && self.services.borrow().get(&invocation.service).is_some_and(|own| !own.needs_leader);
+            let mut transaction = RemoteTransaction::new(
+                &agent,
+                &plugin.deployment,
+                invocation.depth.nested(),
+                deadline,
+                may_run_locally,
+            );
+            let done = transaction.run(&plugin, &invocation).await;
+            if let Some(service) = self.services.borrow_mut().get_mut(&invocation.service) {
+                service.needs_leader |= transaction.needs_leader;
+            }
+            match done {
                 Ok(reply) => return Ok(reply),
                 Err(_) if transaction.may_repeat() && Instant::now() + pause < deadline => drop(transaction),
                 Err(error) => break about(&plugin.deployment.id, error),
@@ -250,7 +341,19 @@ impl Agent {
 impl Service {
     fn new(deployment: Rc<Deployment>) -> Self {
         let calls = Rc::new(Semaphore::new(CALLS_MAX));
-        Self { deployment, supervisor: Supervisor::default(), is_enabled: false, is_busy: false, error: None, calls }
+        Self {
+            deployment,
+            supervisor: Supervisor::default(),
+            is_enabled: false,
+            is_busy: false,
+            needs_leader: false,
+            error: None,
+            calls,
+        }
+    }
+
+    fn is_ready(&self) -> bool {
+        self.is_enabled && self.supervisor.state() == State::Running
     }
 }
 

@@ -32,6 +32,11 @@ impl Depth {
         Self(self.0 + 1)
     }
 
+    /// Returns whether a handler waits for this one with a transaction that the catalog leader knows.
+    pub(crate) fn has_caller_in_chain(self) -> bool {
+        self.level() > 0 && self.chain() != 0
+    }
+
     fn chain(self) -> u32 {
         self.0 >> LEVEL_BITS
     }

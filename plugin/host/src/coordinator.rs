@@ -17,6 +17,7 @@ use crate::call_chains::CallChains;
 use crate::error::{Result, link_lost};
 use crate::jobs::Scheduler;
 use crate::link::{Channel, Link};
+use crate::local::LocalCoordinator;
 use crate::protocol::{Answer, Assignment, Message, Report};
 use crate::runner::Loaded;
 use crate::store::{self, VersionCache};
@@ -32,6 +33,11 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 pub trait Cluster {
     /// Connects to the agent of the instance with this peer address.
     fn connect(&self, address: &str) -> LocalFuture<Option<Box<dyn PeerConnection>>>;
+    /// Connects to that agent for remote procedure calls. By default they pass through the primary leader.
+    #[doc(hidden)]
+    fn connect_for_calls(&self, _address: &str) -> LocalFuture<Option<Box<dyn PeerConnection>>> {
+        Box::pin(std::future::ready(None))
+    }
     /// Waits for a valid leader lease. Yields false if the leadership is lost.
     fn confirm_lease(&self) -> LocalFuture<bool>;
 }
@@ -115,8 +121,13 @@ impl Coordinator {
         })
     }
 
-    /// Starts a round and then the jobs that are due, unless there have never been plugins.
+    /// Starts a round and then the jobs that are due, unless there have never been plugins. A core with a cached catalog
+    /// places no services, and only offers its sessions to the agent.
     pub(crate) fn tick(self: Rc<Self>, core: &Rc<Core>) {
+        if core.is_coordinator() {
+            self.agent.local.get_or_init(|| LocalCoordinator::new(&self, core));
+            return;
+        }
         let is_unused = self.placement.borrow().members.is_empty() && databases_with_plugins(core).is_empty();
         if is_unused || self.is_ticking.replace(true) {
             return;
@@ -200,7 +211,7 @@ impl Coordinator {
     async fn connect(&self, address: Option<&str>) -> Option<Channel> {
         let Some(address) = address else {
             let (own, other) = Channel::pair();
-            self.agent.attach(other);
+            self.agent.attach(other, true);
             return Some(own);
         };
         self.cluster.connect(address).await.map(Channel::over)

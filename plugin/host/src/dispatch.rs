@@ -131,7 +131,7 @@ async fn choose(
 }
 
 /// Returns the replica set that stores a distribution key, or `None` for the primary one.
-fn owner_of(core: &Rc<Core>, caller: &VersionId, key: &TableValues) -> Result<Option<String>> {
+pub(crate) fn owner_of(core: &Rc<Core>, caller: &VersionId, key: &TableValues) -> Result<Option<String>> {
     let backend = store::open_as_plugin(core, caller)?;
     let table = data::find_table(&backend, &key.table)?;
     if table.clusters.is_empty() {

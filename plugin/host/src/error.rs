@@ -18,8 +18,11 @@ pub(crate) fn invalid(message: impl Into<String>) -> SqlError {
 
 /// Returns 08006. A transaction that gets it has not committed.
 pub(crate) fn link_lost() -> SqlError {
-    error(b"08006", "the connection between an instance and the primary leader was lost")
+    error(b"08006", "the connection between two instances was lost")
 }
+
+/// The code with which an instance's own coordinator refuses a transaction that needs the catalog shard.
+pub(crate) const NEEDS_CATALOG_LEADER: SqlState = SqlState::of(b"XXC01");
 
 pub(crate) fn to_plugin(error: &SqlError) -> cairn_plugin::Error {
     cairn_plugin::Error::new(error.state().as_str(), &error.fields().message)

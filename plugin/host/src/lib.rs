@@ -13,8 +13,8 @@
 //! ```
 //!
 //! A function or trigger runs where its session runs. A service runs under an instance's [`Agent`], and sends its
-//! statements to the [`Coordinator`]. The coordinator sends the whole wanted state every second, so an instance that
-//! joins or restarts needs no history.
+//! statements to a [`Coordinator`]: that of its own instance for sharded tables, and otherwise the primary leader's.
+//! The latter sends the whole wanted state every second, so an instance that joins or restarts needs no history.
 //!
 //! ## Invariants
 //!
@@ -27,19 +27,21 @@
 //! ## Reading order
 //!
 //! 1. Packages: `manifest`, `migration`, `package`, `schema.sql`, `store`, `version`, `lifecycle`.
-//! 2. Calls: `routines`, `runner`, `programs`, `data`, `values`, `outgoing`, `usage`.
+//! 2. Calls: `routines`, `runner`, `programs`, `data`, `subtransactions`, `values`, `cors`, `outgoing`, `usage`.
 //! 3. Services: `protocol`, `link`, `coordinator`, `agent`, `supervision`, `transactions`, `dispatch`,
-//!    `call_chains`, `jobs`.
+//!    `local`, `call_chains`, `jobs`.
 
 mod agent;
 mod call_chains;
 mod coordinator;
+mod cors;
 mod data;
 mod dispatch;
 mod error;
 mod jobs;
 mod lifecycle;
 mod link;
+mod local;
 mod manifest;
 mod migration;
 mod outgoing;
@@ -51,6 +53,7 @@ mod routines;
 mod runner;
 mod status;
 mod store;
+mod subtransactions;
 mod supervision;
 mod transactions;
 mod usage;

@@ -81,6 +81,8 @@ pub(crate) struct Link {
     waiting: RefCell<HashMap<u64, oneshot::Sender<Result<Answer, RemoteError>>>>,
     numbers_used: Cell<u64>,
     is_closed: watch::Sender<bool>,
+    /// Whether the last answer closes it.
+    is_draining: Cell<bool>,
 }
 
 impl Link {
@@ -90,7 +92,13 @@ impl Link {
         serve: impl Fn(Message) -> LocalFuture<Result<Answer>> + 'static,
     ) -> Rc<Self> {
         let (is_closed, mut closing) = watch::channel(false);
-        let link = Rc::new(Self { outgoing, waiting: RefCell::default(), numbers_used: Cell::new(0), is_closed });
+        let link = Rc::new(Self {
+            outgoing,
+            waiting: RefCell::default(),
+            numbers_used: Cell::new(0),
+            is_closed,
+            is_draining: Cell::new(false),
+        });
         let own = link.clone();
         spawn_local(async move {
             loop {
@@ -111,6 +119,9 @@ impl Link {
                         if let Some(caller) = own.waiting.borrow_mut().remove(&number) {
                             // The caller may have stopped waiting.
                             let _ = caller.send(answer);
+                        }
+                        if own.is_draining.get() {
+                            own.close_when_idle();
                         }
                     }
                     None => return own.close(),
@@ -141,6 +152,14 @@ impl Link {
 
     pub(crate) fn is_open(&self) -> bool {
         !*self.is_closed.borrow()
+    }
+
+    /// Closes the link once no request waits for its answer.
+    pub(crate) fn close_when_idle(&self) {
+        self.is_draining.set(true);
+        if self.waiting.borrow().is_empty() {
+            self.close();
+        }
     }
 
     /// Fails all waiting and later requests.

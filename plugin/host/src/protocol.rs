@@ -35,7 +35,8 @@ pub(crate) enum Message {
     Data(u64, Request),
     Commit(u64),
     Abort(u64),
-    /// Forwards a remote procedure call that a handler at this depth makes.
+    /// Forwards a remote procedure call that a handler at this depth makes. An agent that is not its target replies
+    /// with nothing.
     Rpc(VersionId, Rpc, Depth),
     /// Forwards a request for the named plugin to an instance that runs its service.
     Http(String, HttpRequest),

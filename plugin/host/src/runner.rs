@@ -15,11 +15,13 @@ use futures::FutureExt;
 use tokio::sync::Semaphore;
 
 use crate::Plugins;
+use crate::cors::{self, Decision};
 use crate::error::{Result, about, error, from_plugin, printable, to_plugin};
 use crate::outgoing::HttpClient;
 use crate::programs::{Program, Programs, off_core};
+use crate::subtransactions::{self, Control};
 use crate::usage::{Usage, UsageRegistry, lock};
-use crate::version::{DEFAULT_MEMORY_MB, Deployment};
+use crate::version::{DEFAULT_MEMORY_MB, Deployment, LIMITS};
 
 /// The time after which a handler that keeps making requests yields the core.
 const CORE_SLICE: Duration = Duration::from_millis(1);
@@ -29,8 +31,14 @@ const LOG_MESSAGES_MAX: usize = 1000;
 
 /// The session or service for which a handler runs.
 pub(crate) trait Caller {
-    /// Runs a statement, accesses a key or commits. After an error, the transaction has failed.
+    /// Runs a statement, accesses a key or commits. After an error, the transaction or subtransaction has failed.
     async fn access_data(&mut self, request: Request) -> Result<Reply>;
+    /// Rolls back a subtransaction that a failed handler has left open, unless the transaction ends with the handler.
+    async fn abandon_subtransaction(&mut self) {}
+    /// Prepares the transaction for a remote procedure call. After an error, it has failed.
+    async fn prepare_call(&mut self) -> Result<()> {
+        Ok(())
+    }
     /// Returns a remote procedure call, which does not borrow the caller.
     fn call_remote(&self, rpc: Rpc) -> futures::future::LocalBoxFuture<'static, Result<Reply>>;
     /// Awaits `work`. Fails if the caller is cancelled before or meanwhile.
@@ -68,7 +76,10 @@ struct Run<'a> {
     /// `None` for a function in `LANGUAGE wasm`, which makes no requests.
     plugin: Option<&'a Loaded>,
     subject: &'a dyn Display,
+    began: Instant,
     deadline: Option<Instant>,
+    /// The number of open subtransactions.
+    subtransactions: usize,
     /// The error that has failed the transaction.
     failure: Option<SqlError>,
     /// The last message at level ERROR, which is that of a panic if the code traps.
@@ -98,9 +109,23 @@ impl Runner {
         caller: &mut impl Caller,
     ) -> Result<Reply> {
         let id = &plugin.deployment.id;
+        let cors_headers = match &event {
+            Event::Http(request) => match cors::decide(plugin.deployment.origins(), request) {
+                Decision::Handle(headers) => headers,
+                Decision::Respond(response) => return Ok(Reply::Http(response)),
+            },
+            _ => Vec::new(),
+        };
         let mut coroutine = Coroutine::new(&plugin.program, name, event, plugin.deployment.memory_max);
         let mut run = Run::new(self, Some(plugin), id);
-        let result = run.drive(&mut coroutine, caller).await;
+        let mut result = run.drive(&mut coroutine, caller).await;
+        for _ in 0..run.subtransactions {
+            Box::pin(caller.abandon_subtransaction()).await;
+            result = result.and(Err(subtransactions::still_open()));
+        }
+        if let Ok(Reply::Http(response)) = &mut result {
+            response.headers.extend(cors_headers);
+        }
         let result =
             run.failure.map_or(result, Err).map_err(|error| error.within(|| format!("{id}, handler \"{name}\"")));
         let mut usage = lock(&plugin.usage);
@@ -148,12 +173,14 @@ pub(crate) fn timed_out(deployment: &Deployment) -> SqlError {
 
 impl<'a> Run<'a> {
     fn new(runner: &'a Runner, plugin: Option<&'a Loaded>, subject: &'a dyn Display) -> Self {
-        let deadline = plugin.map(|plugin| Instant::now() + plugin.deployment.timeout);
+        let began = Instant::now();
         Self {
             runner,
             plugin,
             subject,
-            deadline,
+            began,
+            deadline: plugin.map(|plugin| began + plugin.deployment.timeout),
+            subtransactions: 0,
             failure: None,
             logged_error: None,
             log_messages: 0,
@@ -162,9 +189,10 @@ impl<'a> Run<'a> {
     }
 
     async fn drive(&mut self, coroutine: &mut Coroutine, caller: &mut impl Caller) -> Result<Reply> {
-        let (mut reply, mut is_paused, mut slice_end) = (None, false, Instant::now() + CORE_SLICE);
+        let (mut reply, mut is_paused, mut slice_end) = (None, false, self.began + CORE_SLICE);
+        let mut first = Some(self.began);
         loop {
-            let began = Instant::now();
+            let began = first.take().unwrap_or_else(Instant::now);
             if began >= slice_end {
                 Box::pin(self.wait(caller, tokio::task::yield_now())).await?;
                 slice_end = Instant::now() + CORE_SLICE;
@@ -220,7 +248,7 @@ impl<'a> Run<'a> {
         let Loaded { deployment, usage, .. } =
             self.plugin.ok_or_else(|| SqlError::internal("a module made a request"))?;
         Ok(match request {
-            Request::Config(service) => match deployment.config.get(&service) {
+            Request::Config(service) => match deployment.config.get(&service).filter(|_| service != LIMITS) {
                 Some(json) => Ok(json.as_str().into()),
                 None => Err(error(b"42704", format!("service \"{service}\" does not exist"))),
             },
@@ -228,7 +256,10 @@ impl<'a> Run<'a> {
                 Some(client) => Box::pin(self.wait(caller, client.send(deployment, request))).await?.map(Reply::Http),
                 None => Err(SqlError::unsupported("an HTTP request from a baked database")),
             },
-            Request::Rpc(rpc) => Box::pin(self.wait(caller, caller.call_remote(rpc))).await?,
+            Request::Rpc(rpc) => {
+                caller.prepare_call().await?;
+                Box::pin(self.wait(caller, caller.call_remote(rpc))).await?
+            }
             Request::Log((level, message)) => {
                 self.log(deployment, level, printable(&message));
                 Ok(Reply::Nothing)
@@ -237,13 +268,26 @@ impl<'a> Run<'a> {
             Request::Now => Ok(chrono::Utc::now().timestamp_micros().into()),
             Request::Random => Ok(rand::random::<i64>().into()),
             Request::Instance => Ok(Reply::Instance(self.runner.instance.borrow().clone())),
-            _ if let Some(failure) = &self.failure => return Err(failure.clone()),
-            request => match caller.access_data(request).await {
-                Err(error) if error.state().as_str().starts_with("57") => return Err(error),
-                Err(error) => Err(self.failure.insert(error).clone()),
-                Ok(reply) => Ok(reply),
-            },
+            request => self.access_data(request, caller).await?,
         })
+    }
+
+    /// Serves a request for the transaction. After a failure, only the rollback of a subtransaction is allowed.
+    async fn access_data(&mut self, request: Request, caller: &mut impl Caller) -> Result<Result<Reply>> {
+        if let Some(failure) = &self.failure
+            && !(Control::of(&request) == Some(Control::Rollback) && subtransactions::is_recoverable(failure))
+        {
+            return Err(failure.clone());
+        }
+        let depth = subtransactions::depth_after(&request, self.subtransactions)?;
+        match caller.access_data(request).await {
+            Err(error) if error.state().as_str().starts_with("57") => Err(error),
+            Err(error) => Ok(Err(self.failure.insert(error).clone())),
+            Ok(reply) => {
+                (self.subtransactions, self.failure) = (depth, None);
+                Ok(Ok(reply))
+            }
+        }
     }
 
     fn log(&mut self, deployment: &Deployment, level: Level, text: String) {

@@ -10,14 +10,16 @@ use cairn_sql_exec::auth::role_switch::RoleSwitch;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::cancel::CancelFlag;
 use cairn_sql_exec::core::{Core, LocalFuture, to_postgres_micros};
+use cairn_sql_exec::transaction::handover::{Mobility, is_move_request, move_request};
 use cairn_sql_plpgsql::spi;
-use cairn_sql_types::Datum;
+use cairn_sql_types::{Datum, SqlError};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::call_chains::Depth;
-use crate::error::{Result, error, link_lost};
+use crate::error::{NEEDS_CATALOG_LEADER, Result, error, link_lost};
 use crate::protocol::Claim;
 use crate::routines::SessionState;
+use crate::subtransactions::{depth_after, is_recoverable};
 use crate::version::VersionId;
 use crate::{Coordinator, data, store};
 
@@ -52,6 +54,9 @@ impl Transactions {
             Ok(backend) => backend,
             Err(error) => return Box::pin(std::future::ready(Err(error))),
         };
+        if core.is_coordinator() {
+            backend.mobility = Mobility::OnCoordinator;
+        }
         let (cluster, member) = (coordinator.cluster.clone(), coordinator.chains.join(&backend, depth));
         backend.plugin_state = Some(Rc::new(SessionState::for_service(version.clone(), member.depth)));
         let ((requests, received), (replier, reply)) = (mpsc::unbounded_channel(), oneshot::channel());
@@ -63,7 +68,10 @@ impl Transactions {
             if backend.core.has_failed() || !cluster.confirm_lease().await {
                 work = Err(error(b"40001", "the instance is no longer the leader"));
             }
-            let outcome = spi::finish(&mut backend, work).await;
+            let outcome = spi::finish(&mut backend, work).await.map_err(|error| match is_move_request(&error) {
+                true => SqlError::new(NEEDS_CATALOG_LEADER, "the transaction needs the catalog leader"),
+                false => error,
+            });
             drop(member);
             replier.map(|replier| replier.send(outcome.map(Reply::from)))
         });
@@ -96,22 +104,32 @@ async fn serve(
     replier: &mut Option<Replier>,
 ) -> Result<()> {
     spi::begin(backend).await?;
-    let mut reply = match claim {
+    let begun = match claim {
         Some(claim) => Reply::from(take_claim(backend, version, claim).await?),
         None => Reply::from(i64::from(SessionState::of(backend).depth.get().0)),
     };
     let (state, role) = (SessionState::of(backend), store::role_of(&backend.core, version)?);
     let _restricted = RoleSwitch::restricted(backend, role);
     state.use_settings(backend, version, role, &[])?;
+    let (mut reply, mut subtransactions) = (Ok(begun), 0);
     loop {
-        replier.take().map(|replier| replier.send(Ok(reply)));
+        replier.take().map(|replier| replier.send(reply));
         let (request, next) = backend.interruptible(None, requests.recv()).await?.ok_or_else(link_lost)?;
         *replier = Some(next);
         if matches!(request, Request::Commit) {
             return Ok(());
         }
+        if !backend.core.wait_for_catalog().await {
+            return Err(move_request());
+        }
         backend.record_statement_time();
-        reply = data::serve(backend, &state.statements, request, true).await?;
+        let depth = depth_after(&request, subtransactions)?;
+        reply = data::serve(backend, &state.statements, request, true).await;
+        match &reply {
+            Ok(_) => subtransactions = depth,
+            Err(error) if subtransactions > 0 && is_recoverable(error) => {}
+            Err(error) => return Err(error.clone()),
+        }
     }
 }
 

@@ -55,6 +55,43 @@ fn services_and_jobs_follow_their_tier() {
     assert_eq!(post(home, "instance", ""), "200 b");
 }
 
+#[test]
+fn services_and_sql_over_http_need_no_catalog_leader() {
+    let mut cluster = Cluster::default();
+    add(
+        &mut cluster,
+        1,
+        "home",
+        &[("cluster.tier.hot.replication_factor", "1"), ("cluster.tier.compute.bucket_count", "0")],
+    );
+    let ports =
+        [("a", "hot"), ("c", "compute")].map(|(name, tier)| add(&mut cluster, 1, name, &[("instance.tier", tier)]));
+    let client = &mut enable_probe(&cluster.instances[0], "hot");
+    client.ok("alter plugin probe 1.0.0 add service main to tier compute");
+    client.ok("set role plugin_probe; drop table kv; create table kv (k bigint primary key, v text) distributed by (k) in tier hot; reset role");
+    wait_for(client, "select count(*) from cairn_plugin.status where service = 'main' and state = 'running'", "2");
+    (1..3).for_each(|instance| drop(cluster.connect_accepted(instance)));
+
+    cluster.instances[0].signal(libc::SIGSTOP);
+    for (port, count) in ports.into_iter().zip(1..) {
+        assert_eq!(post(port, "increment", "1"), format!("200 {count}"));
+        assert_eq!([post(port, "rpc", "kv 1"), post(port, "rpc", "c")], ["200 a", "200 c"]);
+        for _ in 0..2 {
+            let response = exchange(port, "POST /v1/query", r#"{"sql": "select 'v' || v from kv where k = 1"}"#);
+            assert!(response.contains(&format!("\"v{count}\"")), "{response}");
+        }
+    }
+    cluster.instances[0].signal(libc::SIGCONT);
+
+    // The trigger needs the catalog shard after the handler has read a row.
+    client.ok("create function note() returns trigger language plpgsql as
+                   $$ begin insert into public.events (event) values ('put'); return new; end $$;
+               create trigger note after update on kv for each row execute function note()");
+    assert_eq!(post(ports[1], "increment", "1"), "200 3");
+    assert_eq!(post(ports[1], "sql", "select count(*) from events where event = 'put'"), "200 1");
+    assert!(post(ports[1], "rpc_itself", "").contains("54001"));
+}
+
 /// Increments a counter until `stop` is set. Returns the number of successes and of unknown outcomes.
 fn increment_until(stop: &AtomicBool, port: u16) -> (u64, u64) {
     let (mut successes, mut unknown) = (0, 0);
