@@ -27,6 +27,7 @@ use std::sync::Arc;
 
 use cairn_base::SpaceId;
 use cairn_sql_binder::plan_tree::Estimate;
+use cairn_sql_binder::remote::TableRows;
 use cairn_sql_binder::tree::{Body, CteId, Expr, FromItem, Insert, OutputColumn, Query, RelId, Statement};
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::schema::{Oid, Table};
@@ -44,7 +45,7 @@ use crate::statistics::{Statistics, TableStatistics};
 
 pub(crate) use conjunct::{is_volatile, is_volatile_call};
 pub(crate) use references::{Check, ChildKey, WriteSchema, WriteTable, lock_for};
-pub(crate) use single_row::{Lookup, SingleChange, SingleRead, SingleWrite};
+pub(crate) use single_row::{Lookup, SingleChange, SingleConflictUpdate, SingleRead, SingleWrite};
 
 /// The maximum nesting of queries and joins, which bounds the stack of the planner and of the operators.
 const DEPTH_MAX: usize = 160;
@@ -88,6 +89,8 @@ pub struct PlanInputs<'a> {
 /// A planned statement. It can be executed repeatedly with the catalog version that it was planned for.
 pub struct ShortPlan {
     pub(crate) kind: Kind,
+    /// The fast path of a write, for the sessions that have switched its triggers off.
+    pub(crate) without_triggers: Option<Box<SingleWrite>>,
     columns: Vec<OutputColumn>,
     tables: Vec<Oid>,
     row_query: Option<Query>,
@@ -130,6 +133,21 @@ pub fn plan_for(
     inputs: PlanInputs<'_>,
 ) -> Result<ShortPlan, NotShort> {
     Planner::with_inputs(catalog, options, inputs).statement(statement)
+}
+
+/// Plans a statement whose writes to remote tables find their rows in `targets`, and store them one at a time. All its
+/// other references to remote tables must have been replaced by their rows.
+pub fn plan_interleaved(
+    statement: &Statement,
+    catalog: &Catalog,
+    targets: &TableRows,
+    statistics: &dyn Statistics,
+) -> Result<ShortPlan, NotShort> {
+    let options = PlanOptions { force: true, ..PlanOptions::default() };
+    let planner =
+        Planner { source: Some(statistics), fetched_targets: Some(targets), ..Planner::new(catalog, options) };
+    let built = build::statement(&planner, statement, Rows::OnCore)?;
+    Ok(planner.finish(statement, built))
 }
 
 /// Estimates the scan of a table under conditions that read only that table.
@@ -238,6 +256,8 @@ pub(crate) struct Planner<'a> {
     pub(crate) catalog: &'a Catalog,
     pub(crate) options: PlanOptions,
     pub(crate) is_measured: bool,
+    /// In an interleaved plan, the rows of the remote tables that it updates or deletes from.
+    pub(crate) fetched_targets: Option<&'a TableRows>,
     source: Option<&'a dyn Statistics>,
     assumptions: Assumptions<'a>,
     /// Whether parts of the statement may run twice, or be abandoned.
@@ -265,6 +285,7 @@ impl<'a> Planner<'a> {
             catalog,
             options,
             is_measured: false,
+            fetched_targets: None,
             source: None,
             assumptions,
             is_repeatable: false,
@@ -293,6 +314,10 @@ impl<'a> Planner<'a> {
         self.is_repeatable = matches!(statement, Statement::Query(query) if is_repeatable(query));
         let mut names = Names::default();
         let single = if self.options.away { None } else { self.single_row(statement, &mut names) };
+        let (single, without_triggers) = match single {
+            Some((Kind::SingleWrite(write), _)) if !write.switches.is_empty() => (None, Some(write)),
+            single => (single, None),
+        };
         let built = match (single, statement) {
             (_, Statement::Ddl(_)) => return Err(NotShort("data definition")),
             (_, Statement::Utility(_)) => return Err(NotShort("a utility statement")),
@@ -306,7 +331,7 @@ impl<'a> Planner<'a> {
             (None, _) => build::statement(&self, statement, Rows::OnCore)
                 .or_else(|reason| build::statement(self.restarted(), statement, Rows::Analytics).map_err(|_| reason))?,
         };
-        Ok(self.finish(statement, built))
+        Ok(ShortPlan { without_triggers, ..self.finish(statement, built) })
     }
 
     /// Resets the limits for another attempt.
@@ -320,7 +345,8 @@ impl<'a> Planner<'a> {
         let columns = statement.returned_columns().unwrap_or_default().to_vec();
         let (tables, statistics) = (self.shapes.into_inner().into_keys().collect(), self.statistics.into_inner());
         let assumptions = self.assumptions.finish(profile.micros);
-        ShortPlan { kind, columns, tables, row_query, profile, statistics, assumptions, explain }
+        let without_triggers = None;
+        ShortPlan { kind, without_triggers, columns, tables, row_query, profile, statistics, assumptions, explain }
     }
 
     /// Enters a nested query or join.

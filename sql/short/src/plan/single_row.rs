@@ -2,17 +2,21 @@
 
 use std::sync::Arc;
 
-use cairn_sql_binder::tree::{Body, BoundCheck, Expr, FromItem, Insert, InsertSource, Query, RelId, Statement, Target};
+use cairn_sql_binder::tree::{
+    Body, BoundCheck, ConflictAction, Expr, FromItem, Insert, InsertSource, OnConflict, Query, RelId, Statement, Target,
+};
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::trigger::Event;
+use cairn_sql_eval::{Scope, Unsupported};
+use cairn_sql_types::TypeId;
 use cairn_txn::LockMode;
 
 use super::access::{Access, AccessPlanner, Method, Restrictions};
 use super::cost::Cost;
 use super::references::{Check, compile_checks, lock_for};
-use super::{Kind, Planner, WriteSchema, is_volatile};
-use crate::build::{column_read_set, row_locks};
-use crate::eval::{Code, compile};
+use super::{Kind, Planner, WriteSchema, WriteTable, is_volatile};
+use crate::build::{arbiters, column_read_set, row_locks};
+use crate::eval::{Code, column_code, compile};
 use crate::exec::lock::RowLock;
 use crate::explain::{Explain, Names};
 use crate::shape::{IndexRef, TableShape};
@@ -44,6 +48,8 @@ pub(crate) struct SingleWrite {
     pub(crate) values: Vec<(usize, Code)>,
     pub(crate) checks: Vec<Check>,
     pub(crate) returning: Box<[Code]>,
+    /// The positions of the table's trigger switches that must be off for this plan to apply.
+    pub(crate) switches: Vec<usize>,
 }
 
 /// The kind of a [`SingleWrite`].
@@ -51,6 +57,46 @@ pub(crate) enum SingleChange {
     Insert,
     Update(Lookup, LockMode),
     Delete(Lookup),
+    /// INSERT ... ON CONFLICT with these arbiters, and DO UPDATE or else DO NOTHING.
+    Upsert(Vec<IndexRef>, Option<SingleConflictUpdate>),
+}
+
+/// DO UPDATE. The existing row is source 0, and `excluded` is source 1.
+pub(crate) struct SingleConflictUpdate {
+    pub(crate) columns: Vec<usize>,
+    pub(crate) values: Box<[Code]>,
+    pub(crate) filter: Box<[Code]>,
+    pub(crate) lock: LockMode,
+}
+
+/// The scope of DO UPDATE.
+struct ConflictScope {
+    sources: [RelId; 2],
+    width: usize,
+}
+
+impl Scope for ConflictScope {
+    fn column(&self, rel: RelId, column: usize, ty: TypeId) -> Result<Code, Unsupported> {
+        let source = self.sources.iter().position(|own| *own == rel).filter(|_| column < self.width);
+        source.map(|source| column_code(source, column, ty)).ok_or(Unsupported("a system column"))
+    }
+}
+
+/// Returns the switches of all triggers that these events fire, or `None` if one of them has no switch.
+fn required_switches(target: &WriteTable, events: &[Event], assigned: &[usize]) -> Option<Vec<usize>> {
+    let (table, mut switches, mut conditions) = (&target.shape.table, Vec::new(), Vec::new());
+    for event in events.iter().copied().filter(|event| target.fires_triggers && table.calls_triggers(*event)) {
+        for trigger in table.triggers.iter() {
+            if trigger.events.has(event) && (event != Event::Update || trigger.watches(table, assigned)) {
+                let switch = target.trigger_switches.iter().position(|(oid, _)| *oid == trigger.oid)?;
+                if !conditions.contains(&&trigger.condition) {
+                    conditions.push(&trigger.condition);
+                    switches.push(switch);
+                }
+            }
+        }
+    }
+    Some(switches)
 }
 
 /// Compiles expressions that need no suspension.
@@ -78,13 +124,17 @@ impl Planner<'_> {
     pub(super) fn single_row(&self, statement: &Statement, names: &mut Names) -> Option<(Kind, Explain)> {
         let (written, change, input) = match statement {
             Statement::Query(query) => return self.single_read(query, names),
-            Statement::Insert(insert) if insert.on_conflict.is_none() => {
+            Statement::Insert(insert) => {
                 let Insert { table, rel, checks, returning, .. } = &**insert;
                 let InsertSource::Values(rows) = &insert.source else { return None };
                 let [row] = rows.as_slice() else { return None };
                 let values = super::inserted_values(insert, row);
                 let written = Written { table, rel: *rel, event: Event::Insert, values, checks, returning };
-                (written, SingleChange::Insert, Explain::new("Result").estimated(Cost::of_rows(1.0)))
+                let change = match &insert.on_conflict {
+                    Some(conflict) => self.single_upsert(insert, conflict)?,
+                    None => SingleChange::Insert,
+                };
+                (written, change, Explain::new("Result").estimated(Cost::of_rows(1.0)))
             }
             Statement::Update(update) if update.from.is_empty() && update.with.is_empty() => {
                 let (table, rel, checks, returning) = (&update.table, update.rel, &update.checks, &update.returning);
@@ -105,8 +155,34 @@ impl Planner<'_> {
             }
             _ => return None,
         };
-        let explain = Explain::write(Some(written.event), written.table).over(input);
-        Some((Kind::SingleWrite(Box::new(self.single_write(written, change)?)), explain))
+        let mut explain = Explain::write(Some(written.event), written.table);
+        if matches!(change, SingleChange::Upsert(..)) {
+            explain = explain.with_text("Conflict Resolution");
+        }
+        Some((Kind::SingleWrite(Box::new(self.single_write(written, change)?)), explain.over(input)))
+    }
+
+    fn single_upsert(&self, insert: &Insert, conflict: &OnConflict) -> Option<SingleChange> {
+        let shape = self.shape(&insert.table);
+        let (arbiters, exclusions) = arbiters(&shape, conflict.arbiter);
+        if !exclusions.is_empty() {
+            return None;
+        }
+        let ConflictAction::Update { excluded, assignments, filter } = &conflict.action else {
+            return Some(SingleChange::Upsert(arbiters, None));
+        };
+        let compile = |expr: &Expr| {
+            let mut scope = ConflictScope { sources: [insert.rel, *excluded], width: insert.table.columns.len() };
+            cairn_sql_eval::compile(expr, &mut scope).ok().filter(|_| !expr.any(suspends))
+        };
+        let columns: Vec<usize> = assignments.iter().map(|(column, _)| *column).collect();
+        let update = SingleConflictUpdate {
+            values: assignments.iter().map(|(_, value)| compile(value)).collect::<Option<_>>()?,
+            filter: filter.iter().map(compile).collect::<Option<_>>()?,
+            lock: lock_for(&shape, &columns),
+            columns,
+        };
+        Some(SingleChange::Upsert(arbiters, Some(update)))
     }
 
     fn single_write(&self, written: Written<'_>, change: SingleChange) -> Option<SingleWrite> {
@@ -114,16 +190,16 @@ impl Planner<'_> {
         if table.is_partitioned() || !table.clusters.is_empty() {
             return None;
         }
-        let schema = self.write_schema(table, event != Event::Insert).ok()?;
-        let is_changed = |column: &usize| {
-            event == Event::Delete || table.columns[*column].generated || values.iter().any(|(own, _)| own == column)
+        let (events, assigned) = match &change {
+            SingleChange::Upsert(_, Some(update)) => (vec![event, Event::Update], update.columns.clone()),
+            _ => (vec![event], values.iter().map(|(column, _)| *column).collect()),
         };
+        let schema = self.write_schema(table, events != [Event::Insert]).ok()?;
+        let is_changed =
+            |column: &usize| event == Event::Delete || table.columns[*column].generated || assigned.contains(column);
         let target = &schema.tables[0];
-        let assigned: Vec<usize> = values.iter().map(|(column, _)| *column).collect();
-        let is_watched = event != Event::Update
-            || table.triggers.iter().any(|own| own.events.has(event) && own.watches(table, &assigned));
-        if target.fires_triggers && table.calls_triggers(event) && is_watched
-            || target.children.iter().any(|child| child.key.target_columns.iter().any(is_changed))
+        let switches = required_switches(target, &events, &assigned)?;
+        if target.children.iter().any(|child| child.key.target_columns.iter().any(is_changed))
             || self.bind_generated(table).ok()?.iter().any(|(.., value)| value.any(suspends))
             || checks.iter().any(|check| check.expr.any(Expr::needs_query) || check.policy_event().is_some())
         {
@@ -136,6 +212,7 @@ impl Planner<'_> {
             returning: simple(returning.iter().map(|target| &target.expr), rel)?,
             schema,
             change,
+            switches,
         })
     }
 

@@ -90,7 +90,7 @@ pub(super) fn encode(
 
 /// Returns whether the key in `buffers.entry` exists. If not, the key is locked so that no other transaction inserts
 /// it. Waits for a transaction that has deleted the key.
-fn look(writer: &mut Writer<'_>, which: IndexRef, buffers: &mut WriteBuffers) -> Result<bool, Stop> {
+pub(super) fn look(writer: &mut Writer<'_>, which: IndexRef, buffers: &mut WriteBuffers) -> Result<bool, Stop> {
     let space = writer.shape(0).space(which);
     buffers.found.clear();
     if !writer.shard.is_being_deleted(space, &buffers.entry)
@@ -106,7 +106,7 @@ fn look(writer: &mut Writer<'_>, which: IndexRef, buffers: &mut WriteBuffers) ->
 
 /// Locks the key in `buffers.entry` and returns whether it exists. If so, its row is locked too, with its key in
 /// `buffers.key` and its bytes in `buffers.old`.
-fn lock_and_look(
+pub(super) fn lock_and_look(
     writer: &mut Writer<'_>,
     which: IndexRef,
     lock: LockMode,

@@ -11,11 +11,19 @@ use crate::scratch::WriteBuffers;
 use crate::shape::IndexRef;
 
 impl Writer<'_> {
+    /// Returns whether the row in `buffers.old` has expired.
+    pub(super) fn has_expired(&self, table: usize, buffers: &WriteBuffers) -> Result<bool, SqlError> {
+        let shape = self.shape(table);
+        let row = Source::Row { layout: &shape.layout, key: &buffers.key, row: &buffers.old };
+        let expires = shape.expiry_column.map(|column| row.column(column)).transpose()?;
+        Ok(matches!(expires, Some(Datum::Timestamptz(time)) if time <= self.context.settings.transaction_start))
+    }
+
     /// Locks a unique key, and deletes the row that has it if that row has expired. Returns whether it did.
     #[cold]
     pub(super) fn remove_if_expired(&mut self, table: usize, which: IndexRef, key: &[u8]) -> Result<bool, Stop> {
         let (shape, mut buffers) = (self.shape(table), WriteBuffers::default());
-        let (Some(column), space) = (shape.expiry_column, shape.table.space) else { return Ok(false) };
+        let (Some(_), space) = (shape.expiry_column, shape.table.space) else { return Ok(false) };
         if matches!(which, IndexRef::Primary) {
             buffers.key.extend_from_slice(key);
         } else {
@@ -28,8 +36,7 @@ impl Writer<'_> {
         if !self.shard.get(self.txn, space, &buffers.key, &mut buffers.old)? {
             return Ok(false);
         }
-        let expires = Source::Row { layout: &shape.layout, key: &buffers.key, row: &buffers.old }.column(column)?;
-        if !matches!(expires, Datum::Timestamptz(time) if time <= self.context.settings.transaction_start) {
+        if !self.has_expired(table, &buffers)? {
             return Ok(false);
         }
         if shape.table.has_delete_actions() {
