@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use cairn_cluster::{Endpoint, Replica};
 use cairn_plugin_host::Agent;
+use cairn_sql_access::Connector;
 use cairn_sql_session::{Core, CumulativeStatistics};
 use cairn_sql_wire::{Admission, Auth, ClientAddress, Stream, TcpTransport, Verifier};
 use tokio::io::DuplexStream;
@@ -66,6 +67,15 @@ impl Clients {
     /// Returns the agent that serves the HTTP requests of plugins.
     pub fn plugin_agent(&self) -> &Agent {
         &self.plugin_agent
+    }
+
+    /// Returns the connector with which another protocol opens the sessions of its clients.
+    pub fn connector(&self) -> Connector {
+        let clients = self.clone();
+        Connector::new(move |stream, address| match address {
+            Some(address) => clients.serve_from(stream, address),
+            None => clients.serve_as_admin(stream),
+        })
     }
 
     /// Opens an in-memory PostgreSQL connection for a client of another protocol, which logs in like any other.

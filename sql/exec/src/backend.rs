@@ -90,6 +90,9 @@ pub struct Backend {
     pub offloaded: OffloadedCalls,
     /// The session's latest commit. Later reads must see it even if it has not been acknowledged yet.
     pub last_commit: LogIndex,
+    /// The running commit may return before it is durable, because the caller waits for `last_commit` later.
+    #[doc(hidden)]
+    pub defers_durability: bool,
     /// The number of consecutive short reads.
     pub consecutive_reads: u32,
     /// An internal statement is being bound, with the privileges of the bootstrap superuser.
@@ -231,6 +234,7 @@ impl Backend {
             remote_routines: Default::default(),
             offloaded: OffloadedCalls::default(),
             last_commit: LogIndex::ZERO,
+            defers_durability: false,
             consecutive_reads: 0,
             mobility: Mobility::Fixed,
         })

@@ -51,6 +51,8 @@ struct Inner {
     termination: OnceLock<SqlError>,
     /// Only the session's own task waits.
     waker: AtomicWaker,
+    /// The task that waits in [`CancelFlag::terminated`].
+    termination_waker: AtomicWaker,
 }
 
 impl CancelFlag {
@@ -73,6 +75,7 @@ impl CancelFlag {
     /// Terminates the session with a FATAL error, unless it already has one.
     pub(crate) fn terminate_with(&self, error: SqlError) {
         self.0.termination.get_or_init(|| error);
+        self.0.termination_waker.wake();
         self.raise();
     }
 
@@ -121,6 +124,16 @@ impl CancelFlag {
         poll_fn(|context| {
             self.0.waker.register(context.waker());
             if self.is_raised() || self.is_terminated() { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+    }
+
+    /// Waits for the termination, without disturbing [`Self::raised`]. Only one task may wait at a time.
+    #[doc(hidden)]
+    pub async fn terminated(&self) {
+        poll_fn(|context| {
+            self.0.termination_waker.register(context.waker());
+            if self.is_terminated() { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
     }

@@ -130,7 +130,12 @@ pub(crate) async fn call_function(
 }
 
 /// Begins a statement of an audited client.
-async fn begin(backend: &mut Backend, text: &str, prepared: &Prepared, params: &[Datum]) -> Result<(), Failure> {
+pub(crate) async fn begin(
+    backend: &mut Backend,
+    text: &str,
+    prepared: &Prepared,
+    params: &[Datum],
+) -> Result<(), Failure> {
     let mut event = None;
     if let Some(statement) = prepared.statement().filter(|_| backend.audit.has_log()) {
         let target = executed_statement(backend, statement);

@@ -28,6 +28,8 @@ mod core;
 mod cumulative;
 mod current_of;
 mod cursor;
+#[doc(hidden)]
+pub mod direct;
 mod dispatch;
 mod dispatcher;
 mod expiry;

@@ -4,7 +4,7 @@
 //! A process id below 2^30 contains the number of the instance that has accepted the session. The sessions of a shard
 //! have higher ones.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cairn_sql_session::{CancelFlag, Core, Signal, SignalKind, SignalSender, Termination};
@@ -39,6 +39,8 @@ pub struct CancelRegistry {
 struct Entries {
     /// Ordered, so that a simulation terminates sessions in a reproducible order.
     by_process: BTreeMap<i32, Entry>,
+    /// The sessions that do not count towards the limit.
+    exempt: BTreeSet<i32>,
     /// Generates process ids and secret keys.
     rng: StdRng,
     /// Set while the server is terminating its sessions.
@@ -79,7 +81,8 @@ impl CancelRegistry {
     }
 
     fn with_rng(sessions_max: usize, rng: StdRng) -> Self {
-        let entries = Entries { by_process: BTreeMap::new(), rng, terminating: None, instance: None, forward: None };
+        let (by_process, exempt) = Default::default();
+        let entries = Entries { by_process, exempt, rng, terminating: None, instance: None, forward: None };
         Self { entries: Arc::new(Mutex::new(entries)), sessions_max }
     }
 
@@ -100,10 +103,10 @@ impl CancelRegistry {
 
     fn insert(&self, process: Option<i32>, reserve: usize) -> Option<Registration> {
         let mut entries = self.lock();
-        let Entries { by_process, rng, terminating, instance, forward: _ } = &mut *entries;
+        let Entries { by_process, exempt, rng, terminating, instance, forward: _ } = &mut *entries;
         let first = instance.map(|number| i32::from(number) << SESSION_BITS);
         let ids = first.map_or(FIRST_SHARD_PROCESS..i32::MAX, |first| first..first + (1 << SESSION_BITS));
-        if by_process.len() >= self.sessions_max.saturating_add(reserve).min(ids.len() / 2) {
+        if by_process.len() >= self.sessions_max.saturating_add(reserve + exempt.len()).min(ids.len() / 2) {
             return None;
         }
         let is_free = |process: &i32| !by_process.contains_key(process);
@@ -197,9 +200,18 @@ impl CancelRegistry {
     }
 }
 
+impl Registration {
+    /// Frees the session's place for SQL clients, because another protocol's listener has its own limit.
+    pub(crate) fn exempt_from_limit(&self) {
+        self.cancels.lock().exempt.insert(self.process);
+    }
+}
+
 impl Drop for Registration {
     fn drop(&mut self) {
-        self.cancels.lock().by_process.remove(&self.process);
+        let mut entries = self.cancels.lock();
+        entries.by_process.remove(&self.process);
+        entries.exempt.remove(&self.process);
     }
 }
 

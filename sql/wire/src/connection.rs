@@ -32,6 +32,7 @@ use crate::cancel::{CancelRegistry, Registration};
 use crate::client_address::ClientAddress;
 use crate::cluster::control::DelegateOptions;
 use crate::cluster::link::CatalogLink;
+use crate::direct::{self, GrantedSession};
 use crate::encoding::{incoming, outgoing};
 use crate::handshake::{Outcome, StartupParameters, handshake};
 use crate::login::{Login, LoginServices};
@@ -129,13 +130,14 @@ pub async fn serve_accepted(
 
 #[inline(never)]
 fn login_future<'a>(
-    stream: Stream,
+    mut stream: Stream,
     listener: &'a ListenerContext,
     login: Login<'a>,
     report: &'a dyn Fn(&CancelFlag),
     link: Option<&'a Rc<CatalogLink>>,
 ) -> ErasedFuture<'a, Result<(), ConnectionError>> {
     Box::pin(async move {
+        let requester = direct::take_request(&mut stream).filter(|_| link.is_none());
         let Outcome::Session { buffered, client, registration } =
             handshake(stream, listener, &login, link.map(Rc::as_ref)).await?
         else {
@@ -157,6 +159,12 @@ fn login_future<'a>(
         });
         match opened {
             Ok((replication, session, warning)) => {
+                if let Some(requester) = requester {
+                    registration.exempt_from_limit();
+                    // If the client has given up, this closes the session.
+                    let _ = requester.send(GrantedSession { session, registration, lease: listener.standing.clone() });
+                    return Ok(());
+                }
                 if let Some(warning) = warning {
                     let start = buffered.output.len();
                     backend::notice(&mut buffered.output, Severity::Warning.as_str(), &warning);

@@ -40,6 +40,7 @@ mod client_address;
 mod cluster;
 mod compat;
 mod connection;
+mod direct;
 mod encoding;
 mod handshake;
 mod io_offload;
@@ -65,6 +66,8 @@ pub use compat::*;
 #[doc(hidden)]
 pub use connection::serve_accepted;
 pub use connection::{ConnectionError, ListenerContext, serve, serve_and_report, serve_login};
+#[doc(hidden)]
+pub use direct::{GrantedSession, request_session};
 pub use handshake::{reject_over_limit, reject_with_error};
 pub use ldap::{Directory, LdapSettings};
 pub use login::{Login, LoginServices};

@@ -1,5 +1,6 @@
 //! A client's byte stream: TCP, a Unix socket, TLS over TCP, or an in-process pipe.
 
+use std::any::Any;
 use std::fmt;
 use std::io;
 use std::pin::Pin;
@@ -31,9 +32,9 @@ pub enum Stream {
 }
 
 /// The stream of an in-process client. See [`Stream::Inside`].
-pub trait Pipe: AsyncRead + AsyncWrite + Unpin + fmt::Debug {}
+pub trait Pipe: AsyncRead + AsyncWrite + Unpin + fmt::Debug + Any {}
 
-impl<T: AsyncRead + AsyncWrite + Unpin + fmt::Debug> Pipe for T {}
+impl<T: AsyncRead + AsyncWrite + Unpin + fmt::Debug + Any> Pipe for T {}
 
 /// A socket in transit to another core's runtime.
 #[derive(Debug)]

@@ -16,11 +16,15 @@ pub mod routing;
 #[doc(hidden)]
 pub mod row_buffer;
 pub mod select;
+#[doc(hidden)]
+pub mod single_row;
 pub mod sinks;
 pub mod stages;
 pub mod statements;
 mod step;
 pub mod suspended;
+#[doc(hidden)]
+pub mod typed_rows;
 #[doc(hidden)]
 pub mod workers;
 

@@ -355,6 +355,15 @@ pub async fn commit_local(backend: &mut Backend, client: &mut impl Client) -> Re
     };
     let wait = commit.wait.unwrap_or(LogIndex::ZERO).max(wait);
     match pending {
+        _ if backend.defers_durability && !changes_schema => {
+            // Listeners must also be able to read what the session has committed before.
+            let wait = backend.last_commit.max(wait);
+            backend.last_commit = wait;
+            if let Some(pending) = pending {
+                notify::commit_notifications(backend, pending, wait);
+                tokio::task::spawn_local(release_when_durable(backend.core.clone(), wait));
+            }
+        }
         None => wait_durable(backend, wait).await?,
         Some(pending) => {
             notify::commit_notifications(backend, pending, wait);
@@ -371,6 +380,13 @@ pub async fn commit_local(backend: &mut Backend, client: &mut impl Client) -> Re
         backend.connection.proof = LeadershipProof { commits: backend.connection.proof.commits + 1, fresh: true };
     }
     Ok(())
+}
+
+/// Delivers the notifications of a commit for which no session waits.
+async fn release_when_durable(core: std::rc::Rc<Core>, index: LogIndex) {
+    if core.waits.durable(index).await == CommitOutcome::Happened {
+        core.notifications.borrow_mut().release(index);
+    }
 }
 
 /// Returns the timestamp of the last [`commit_local`] of a session that wrote anything.

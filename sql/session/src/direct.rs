@@ -1,0 +1,259 @@
+//! Direct sessions, which `cairn-sql-access` drives with function calls instead of protocol messages. Their commits
+//! return before they are durable, so the caller must wait for [`DirectSession::last_commit`] before it reveals a result.
+
+use std::rc::Rc;
+
+use cairn_base::LogIndex;
+use cairn_sql_binder::utility::TransactionModes;
+use cairn_sql_exec::audit::{end_statement, is_audited};
+use cairn_sql_exec::client::{Formats, NullClient};
+use cairn_sql_exec::client_ref::ClientRef;
+use cairn_sql_exec::core::activity;
+pub use cairn_sql_exec::core::waits::Waits;
+use cairn_sql_exec::execute::single_row::SingleRowRun;
+use cairn_sql_exec::execute::statements::{ResultOptions, is_plain_read};
+use cairn_sql_exec::execute::typed_rows::RowCollector;
+pub use cairn_sql_exec::execute::typed_rows::Rows;
+use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::layers::BoxFuture;
+pub use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_exec::plan::{pool_bind, revalidate};
+use cairn_sql_exec::quota;
+use cairn_sql_exec::transaction::control;
+use cairn_sql_exec::transaction::state::{TransactionState, in_failed_transaction_error};
+use cairn_sql_types::{Datum, SqlError, SqlState, TypeId, io};
+
+use crate::state::SessionStateExt;
+use crate::{FailedMessage, Session, audit, cumulative, portal, protocol};
+
+/// The work after which a session yields the core before its next transaction. Within a transaction, where it holds
+/// locks, it yields after twice as much.
+const SLICE_MICROS: u64 = 500;
+
+/// A session on the primary core without a connection.
+pub struct DirectSession {
+    /// The underlying session, for its notifications and timeouts.
+    pub session: Session,
+    /// The duration of the statements since the last yield.
+    busy_micros: u64,
+}
+
+impl DirectSession {
+    /// Takes over the session of an authenticated client.
+    pub fn new(session: Session) -> Self {
+        Self { session, busy_micros: 0 }
+    }
+
+    /// Returns the queues that report durability.
+    pub fn waits(&self) -> Waits {
+        self.session.backend.core.waits.clone()
+    }
+
+    /// Returns the newest commit that the session's committed transactions have made or read.
+    #[inline]
+    pub fn last_commit(&self) -> LogIndex {
+        self.session.backend.last_commit
+    }
+
+    /// Returns the version of the database's committed catalog.
+    #[inline]
+    pub fn schema_version(&self) -> u64 {
+        self.session.backend.database.catalog().version
+    }
+
+    /// Returns whether tables can be on other shards.
+    #[inline]
+    pub fn has_shards(&self) -> bool {
+        self.session.backend.core.has_remote_tiers()
+    }
+
+    /// Returns whether a statement is bound to the current catalog and privileges.
+    #[inline]
+    pub fn is_current(&self, prepared: &Prepared) -> bool {
+        revalidate::is_plan_current(&self.session.backend, prepared)
+    }
+
+    /// Binds a statement through the core's plan cache.
+    #[inline(never)]
+    pub fn prepare<'a>(
+        &'a mut self,
+        text: &'a str,
+        types: &'a [TypeId],
+    ) -> BoxFuture<'a, Result<Rc<Prepared>, SqlError>> {
+        Box::pin(async move {
+            match pool_bind::prepare_async(&mut self.session.backend, text, types).await {
+                Err(error) => Err(self.fail(text, error).await),
+                prepared => prepared,
+            }
+        })
+    }
+
+    /// Begins a transaction block.
+    pub fn begin(&mut self, is_read_only: bool) -> Result<(), SqlError> {
+        let backend = &mut self.session.backend;
+        backend.end_pipeline();
+        backend.record_statement_time();
+        let modes = TransactionModes { read_only: is_read_only.then_some(true), ..TransactionModes::default() };
+        control::begin_block(backend, &modes, &mut NullClient)
+    }
+
+    /// Returns whether the caller must yield the core before the next statement.
+    #[inline]
+    pub fn take_slice_end(&mut self) -> bool {
+        let has_ended = self.busy_micros > if self.session.in_block() { 2 * SLICE_MICROS } else { SLICE_MICROS };
+        if has_ended {
+            self.busy_micros = 0;
+        }
+        has_ended
+    }
+
+    /// Runs a [current](Self::is_current) statement, and commits it outside a block. `command` is for the audit log.
+    pub async fn run(&mut self, prepared: &Rc<Prepared>, params: &[Datum], command: &str) -> Result<Rows, SqlError> {
+        let done = match self.start(prepared, params) {
+            Err(error) => Err(error.into()),
+            Ok(()) if is_audited(&self.session.backend) => self.execute_audited(prepared, params, command).await,
+            Ok(()) => self.execute(prepared, params).await,
+        };
+        let rows = match done {
+            Ok(rows) => rows,
+            Err(failure) => return Err(self.fail(&audit_text(command, prepared), failure.into()).await),
+        };
+        if matches!(self.session.backend.state, TransactionState::Implicit(_)) {
+            self.commit().await?;
+        }
+        let micros = cumulative::record(&mut self.session.backend, prepared, &prepared.text, rows.count(), true);
+        self.busy_micros += micros.max(1);
+        Ok(rows)
+    }
+
+    /// Starts a statement, and checks its parameters as a Bind message would.
+    fn start(&mut self, prepared: &Prepared, params: &[Datum]) -> Result<(), SqlError> {
+        let backend = &mut self.session.backend;
+        backend.begin_message()?;
+        if !backend.in_block() {
+            backend.end_pipeline();
+            backend.record_statement_time();
+        }
+        backend.record_execute_time();
+        activity::report_active(backend, &prepared.text);
+        if params.len() != prepared.params().len() {
+            let message = format!("the statement needs {} parameters, not {}", prepared.params().len(), params.len());
+            return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));
+        }
+        for (value, ty) in params.iter().zip(prepared.params()) {
+            check_text(value)?;
+            if ty.said.domain.is_some() {
+                backend.with_eval_context(|context| portal::check_param_domain(context, *ty, value.clone()))?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn execute(&mut self, prepared: &Rc<Prepared>, params: &[Datum]) -> Result<Rows, Failure> {
+        let backend = &mut self.session.backend;
+        let alone = !backend.in_block();
+        // An autocommit read takes no table locks.
+        let is_autocommit_read = alone && is_plain_read(prepared);
+        if !is_autocommit_read
+            && backend.session_state.get().cursors.is_empty()
+            && let Some(single) = SingleRowRun::new(backend, prepared)
+            && let Some(rows) = single.run(params).await?
+        {
+            return Ok(rows);
+        }
+        let formats = Formats::default();
+        let options = ResultOptions { formats: &formats, rows_max: None, describe: false, alone };
+        let mut collector = RowCollector::new(quota::has_memory_limit(backend).then(|| backend.memory_quota()));
+        let completed = if is_autocommit_read
+            && backend.last_commit <= backend.core.waits.durable_index()
+            && let Some(completed) = protocol::try_point_read(backend, prepared, params, options, &mut collector)
+        {
+            completed
+        } else {
+            let client = ClientRef::new(&mut collector);
+            backend.dispatcher.run_statement(backend, prepared.clone(), params, options, client).await?
+        };
+        Ok(collector.rows.with_count(cumulative::rows_of(&completed, None)))
+    }
+
+    #[cold]
+    fn execute_audited<'a>(
+        &'a mut self,
+        prepared: &'a Rc<Prepared>,
+        params: &'a [Datum],
+        command: &'a str,
+    ) -> BoxFuture<'a, Result<Rows, Failure>> {
+        Box::pin(async move {
+            audit::begin(&mut self.session.backend, &audit_text(command, prepared), prepared, params).await?;
+            let done = self.execute(prepared, params).await;
+            end_statement(&mut self.session.backend, done.as_ref().err());
+            done
+        })
+    }
+
+    /// Runs statements as a Query message would, and discards their rows.
+    #[inline(never)]
+    pub fn script<'a>(&'a mut self, text: &'a str) -> BoxFuture<'a, Result<(), SqlError>> {
+        Box::pin(async move {
+            let mut discarded = NullClient;
+            let done = self.session.simple_query(text, &mut ClientRef::new(&mut discarded)).await;
+            match done {
+                Ok(()) => Ok(()),
+                Err(failure) => Err(self.fail(text, failure.into()).await),
+            }
+        })
+    }
+
+    /// Commits the open transaction, if any. After an error it has ended too.
+    #[inline(never)]
+    pub fn commit(&mut self) -> BoxFuture<'_, Result<(), SqlError>> {
+        Box::pin(async move {
+            let backend = &mut self.session.backend;
+            // The audit log records only durable commits.
+            backend.defers_durability = !backend.audit.has_recorded_write();
+            let done = match backend.is_failed() {
+                true => Err(in_failed_transaction_error()),
+                false => control::commit_transaction(backend, &mut NullClient).await,
+            };
+            backend.defers_durability = false;
+            let Err(error) = done else { return Ok(()) };
+            let error = self.fail("COMMIT", error).await;
+            self.rollback();
+            Err(error)
+        })
+    }
+
+    /// Aborts the open transaction, if any.
+    pub fn rollback(&mut self) {
+        if self.session.in_block() {
+            control::abort_transaction(&mut self.session.backend, &mut NullClient);
+        }
+    }
+
+    /// Records an error and fails the transaction, as the wire layer does before it sends one.
+    #[cold]
+    fn fail<'a>(&'a mut self, text: &'a str, error: SqlError) -> BoxFuture<'a, SqlError> {
+        Box::pin(async move {
+            self.session.audit_error(FailedMessage::Text(text), &error);
+            let error = self.session.with_type_names_in_error(&error).into_owned();
+            self.session.count_error(&error);
+            self.session.statement_failed();
+            self.session.wait_for_rollbacks().await;
+            error
+        })
+    }
+}
+
+fn audit_text(command: &str, prepared: &Prepared) -> String {
+    if command.is_empty() { prepared.text.to_string() } else { format!("/* {command} */ {}", prepared.text) }
+}
+
+/// Rejects text with a zero byte.
+fn check_text(value: &Datum) -> Result<(), SqlError> {
+    match value {
+        Datum::Text(text) if text.contains('\0') => io::utf8(text.as_bytes()).map(drop),
+        Datum::Array(array) => array.elements.iter().try_for_each(check_text),
+        Datum::Record(record) => record.iter().try_for_each(check_text),
+        _ => Ok(()),
+    }
+}
