@@ -25,7 +25,7 @@ pub enum LinkedPlugin {
 }
 
 /// Binds a protocol's listener before the server reports that it is ready. The returned task runs on the primary core
-/// until the shutdown, and opens its clients' sessions with [`Clients::open_pipe`].
+/// until the shutdown, and opens its clients' sessions with [`Clients::connector`].
 pub type StartProtocol = fn(&Config, &Clients) -> Result<ProtocolTask, BoxError>;
 
 /// The task that serves a protocol.
@@ -38,6 +38,7 @@ pub(crate) fn for_node(config: &Config, linked: Vec<LinkedPackage>) -> Plugins {
 
 /// Adds `/plugin/NAME/...`. These routes need no login: a plugin authenticates its own clients.
 pub(crate) fn add_routes(router: &mut Router, node: &Handle) {
+    router.delegate_origin_check("/plugin/");
     for method in [Method::GET, Method::POST, Method::PUT, Method::PATCH, Method::DELETE, Method::OPTIONS] {
         let node = node.clone();
         router.add(method, "/plugin/*", move |request| {

@@ -6,13 +6,14 @@ use std::task::Poll;
 use serde::de::DeserializeOwned;
 
 use crate::messages::{Reply, Request, Rpc, Scan, Statement};
-use crate::runtime::Mailbox;
+use crate::runtime::{BEGIN_SUBTRANSACTION, COMMIT_SUBTRANSACTION, Mailbox, ROLLBACK_SUBTRANSACTION};
 use crate::{Error, FromValue, HttpRequest, HttpResponse, Instance, Level, Result, Row, TableValues, Target, Value};
 
 /// A handler's access to the server.
 ///
 /// A function or trigger works in its caller's transaction. Any other handler has its own, which commits when it
-/// returns `Ok`. Once a statement has failed, the whole call fails with that error, whatever the handler returns.
+/// returns `Ok`. A statement that fails outside a [subtransaction](Self::subtransaction) fails the whole call,
+/// whatever the handler returns.
 pub struct Host(pub(crate) Rc<Mailbox>);
 
 impl Host {
@@ -45,6 +46,15 @@ impl Host {
     /// Reads up to `limit` rows in primary key order, after the given key. An empty key starts at the first row.
     pub async fn scan(&mut self, table: &str, after: impl Into<Vec<Value>>, limit: u32) -> Result<Vec<Row>> {
         self.rows(Request::Scan(Scan { table: table.to_owned(), after: after.into(), limit })).await
+    }
+
+    /// Runs `work`. If that returns an error, such as a constraint violation, its writes are undone and the handler can
+    /// continue. `work` must pass on the errors of its statements. A conflict or a timeout still ends the call.
+    pub async fn subtransaction<T>(&mut self, work: impl AsyncFnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        self.execute(BEGIN_SUBTRANSACTION, []).await?;
+        let result = work(self).await;
+        self.execute(if result.is_ok() { COMMIT_SUBTRANSACTION } else { ROLLBACK_SUBTRANSACTION }, []).await?;
+        result
     }
 
     /// Commits a service's or job's transaction and starts another. The handler is then no longer repeated after a

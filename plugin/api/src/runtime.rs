@@ -12,6 +12,13 @@ use crate::{Error, Host, Result};
 /// The interface of a component, in WIT.
 pub const WIT: &str = include_str!("../wit/plugin.wit");
 
+/// The statement that begins a subtransaction.
+pub const BEGIN_SUBTRANSACTION: &str = "BEGIN SUBTRANSACTION";
+/// The statement that ends the innermost subtransaction and keeps its writes.
+pub const COMMIT_SUBTRANSACTION: &str = "COMMIT SUBTRANSACTION";
+/// The statement that ends the innermost subtransaction and undoes its writes and its failure.
+pub const ROLLBACK_SUBTRANSACTION: &str = "ROLLBACK SUBTRANSACTION";
+
 pub(crate) type HandlerFuture = Pin<Box<dyn Future<Output = Result<Reply>>>>;
 
 /// Why a handler has stopped.

@@ -12,6 +12,7 @@ use cairn_sql_binder::utility::Utility;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::execute::single_row::SingleRowRun;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate::is_plan_current;
 use cairn_sql_plpgsql::spi;
@@ -19,6 +20,7 @@ use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{Datum, SqlError, Type, TypeId};
 
 use crate::error::{Result, error};
+use crate::subtransactions::Control;
 use crate::values::{check_count, to_datum, to_datums, to_values};
 
 /// The limits of one result, which is copied without yielding the core.
@@ -47,13 +49,17 @@ pub(crate) async fn serve(
     request: Request,
     may_write: bool,
 ) -> Result<Reply> {
+    if let Some(control) = Control::of(&request) {
+        return Box::pin(control.execute(backend)).await.map(|()| Reply::from(0_i64));
+    }
     let returns_rows = matches!(request, Request::Query(_) | Request::Get(_) | Request::Scan(_));
     let (prepared, params) = match request {
         Request::Query(statement) | Request::Execute(statement) => {
             if statement.sql.len() > SQL_BYTES_MAX {
                 return Err(error(b"54000", format!("a plugin's statement may have {} KiB", SQL_BYTES_MAX >> 10)));
             }
-            (spi::prepare(backend, cairn_sql_types::io::utf8(statement.sql.as_bytes())?).await?, statement.params)
+            let text = cairn_sql_types::io::utf8(statement.sql.as_bytes())?;
+            (Box::pin(spi::prepare(backend, text)).await?, statement.params)
         }
         Request::Get(key) => (cache.prepare(backend, Operation::Get, &key).await?, key.values),
         Request::Put(row) => (cache.prepare(backend, Operation::Put, &row).await?, row.values),
@@ -66,20 +72,33 @@ pub(crate) async fn serve(
     };
     check_allowed(&prepared, may_write)?;
     let params = to_datums(backend, prepared.params(), params)?;
-    let output = spi::execute(backend, &prepared, &params, if returns_rows { ROWS_MAX + 1 } else { 0 }).await?;
+    let declared_types = prepared.columns().unwrap_or(&[]).iter().map(|column| column.ty.id);
+    // A write must pass through the session, which tracks the current rows of its cursors.
+    if returns_rows
+        && prepared.query().is_some()
+        && is_plan_current(backend, &prepared)
+        && let Some(single) = SingleRowRun::new(backend, &prepared)
+        && let Some(rows) = single.run(&params).await?
+    {
+        return to_rows(backend, declared_types, rows.iter()).map(Reply::Rows);
+    }
+    let output =
+        Box::pin(spi::execute(backend, &prepared, &params, if returns_rows { ROWS_MAX + 1 } else { 0 })).await?;
     if !returns_rows {
         return Ok((output.count as i64).into());
     }
-    Ok(Reply::Rows(match &output.types {
-        Some(types) => to_rows(backend, types.iter().copied(), &output.rows)?,
-        None => to_rows(backend, prepared.columns().unwrap_or(&[]).iter().map(|column| column.ty.id), &output.rows)?,
-    }))
+    let rows = output.rows.iter().map(Vec::as_slice);
+    let converted = match &output.types {
+        Some(types) => to_rows(backend, types.iter().copied(), rows),
+        None => to_rows(backend, declared_types, rows),
+    };
+    converted.map(Reply::Rows)
 }
 
-fn to_rows(
+fn to_rows<'a>(
     backend: &Backend,
     types: impl Iterator<Item = TypeId> + Clone,
-    rows: &[Vec<Datum>],
+    rows: impl ExactSizeIterator<Item = &'a [Datum]>,
 ) -> Result<Vec<Vec<Value>>> {
     let (mut converted, mut bytes) = (Vec::with_capacity(rows.len()), 0);
     let size = |value: &Value| match value {
@@ -90,7 +109,7 @@ fn to_rows(
     for row in rows {
         let row = to_values(backend, types.clone(), row)?;
         bytes += row.iter().map(size).sum::<usize>();
-        if rows.len() > ROWS_MAX || bytes > RESULT_BYTES_MAX {
+        if converted.len() == ROWS_MAX || bytes > RESULT_BYTES_MAX {
             let message = format!("a result for a plugin may have {ROWS_MAX} rows and {} MiB", RESULT_BYTES_MAX >> 20);
             return Err(error(b"54000", message).hint("Read it in parts, with LIMIT or a scan."));
         }

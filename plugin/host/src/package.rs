@@ -11,6 +11,8 @@ use sha2::{Digest, Sha256};
 use crate::error::{Result, about, error, invalid};
 use crate::manifest::{self, Manifest};
 use crate::migration::Migration;
+use crate::store::{from_json, to_json};
+use crate::version::{Version, VersionId};
 
 const BYTES_MAX: usize = 64 << 20;
 /// The size of the rows in which a file is stored.
@@ -103,6 +105,19 @@ impl Package {
     pub fn component(&self) -> Option<(&str, &[u8])> {
         let path = self.manifest.component.as_deref()?;
         Some((path, self.files.get(path)?.as_slice()))
+    }
+
+    /// Takes the columns `manifest`, `tiers` and `config` of a version whose package this one replaces, and returns their
+    /// new values. As in an upgrade, the tiers and changed settings that still apply are kept.
+    #[doc(hidden)]
+    pub fn inherit(&self, columns: [String; 3]) -> Result<[String; 3]> {
+        let [manifest, tiers, config] = columns.map(cairn_sql_types::Datum::text);
+        let (name, version) = (self.name().to_owned(), self.version().to_owned());
+        let id = VersionId { database: 0, name, version, digest: self.digest() };
+        let old = Version::new(id.clone(), from_json(&manifest)?, false);
+        let mut new = Version::new(id, self.manifest.clone(), false);
+        new.inherit(&Version { tiers: from_json(&tiers)?, config: from_json(&config)?, ..old });
+        Ok([to_json(&new.manifest), to_json(&new.tiers), to_json(&new.config)])
     }
 
     /// Returns the plugin's name.

@@ -27,7 +27,8 @@ use crate::call_chains::Depth;
 use crate::data::{self, KeyStatements};
 use crate::error::{Result, about, error};
 use crate::runner::{Caller, Loaded, timed_out};
-use crate::values::{check_count, to_datum, to_result, to_values};
+use crate::subtransactions::Control;
+use crate::values::{check_count, has_plain_types, to_datum, to_result, to_values};
 use crate::version::{Deployment, VersionId};
 use crate::{Coordinator, dispatch, lifecycle, status, store};
 
@@ -240,27 +241,23 @@ async fn call_handler<T>(
     if owner != role && !backend.shared_catalog().is_superuser(owner) {
         return Err(foreign_routine(name));
     }
-    let invoker = backend.session_identity().identity;
-    let scope = RestrictedScope::enter(backend, if invoker.superuser { role } else { invoker.role });
+    let (deployment, began) = (&*plugin.deployment, Instant::now());
+    let mut caller =
+        Session { coordinator, backend, state: &state, deployment, routine, role, scope: None, began, deadline };
     state.depth.set(depth.nested());
     let call = async {
-        state.use_settings(backend, id, role, &routine.config)?;
-        let event = event(backend)?;
-        let mut caller = Session {
-            coordinator,
-            backend: &mut *backend,
-            state: &state,
-            deployment: &plugin.deployment,
-            began: Instant::now(),
-            may_write: routine.volatility == 'v',
-            deadline,
-        };
+        if !has_plain_types(routine) {
+            caller.enter_scope()?;
+        }
+        let event = event(&*caller.backend)?;
         let reply = coordinator.agent.runner.run(&plugin, handler, event, &mut caller).await?;
-        convert(backend, reply).map_err(|error| bad_result(&plugin, error))
+        convert(&*caller.backend, reply).map_err(|error| bad_result(&plugin, error))
     };
     let result = call.await;
     state.depth.set(depth);
-    scope.leave(backend);
+    if let Some(scope) = caller.scope.take() {
+        scope.leave(caller.backend);
+    }
     result
 }
 
@@ -304,15 +301,34 @@ struct Session<'a> {
     backend: &'a mut Backend,
     state: &'a SessionState,
     deployment: &'a Deployment,
+    routine: &'a Routine,
+    /// The plugin's role.
+    role: Oid,
+    /// `None` until a statement or a conversion needs the handler's role and settings.
+    scope: Option<RestrictedScope>,
     began: Instant,
-    may_write: bool,
     deadline: Option<Instant>,
+}
+
+impl Session<'_> {
+    /// Switches to the handler's role and settings, unless that has happened.
+    fn enter_scope(&mut self) -> Result<()> {
+        if self.scope.is_some() {
+            return Ok(());
+        }
+        let invoker = self.backend.session_identity().identity;
+        self.scope =
+            Some(RestrictedScope::enter(self.backend, if invoker.superuser { self.role } else { invoker.role }));
+        self.state.use_settings(self.backend, &self.deployment.id, self.role, &self.routine.config)
+    }
 }
 
 impl Caller for Session<'_> {
     async fn access_data(&mut self, request: Request) -> Result<Reply> {
+        self.enter_scope()?;
+        let may_write = self.routine.volatility == 'v';
         let (cancel, limit) = (self.backend.cancel.clone(), self.began + self.deployment.timeout);
-        let mut statement = pin!(data::serve(self.backend, &self.state.statements, request, self.may_write));
+        let mut statement = pin!(data::serve(self.backend, &self.state.statements, request, may_write));
         tokio::select! {
             biased;
             reply = &mut statement => return reply,
@@ -322,6 +338,11 @@ impl Caller for Session<'_> {
         let cancelled = statement.await;
         cancel.clear();
         Err(cancelled.err().filter(|error| error.fields().fatal).unwrap_or_else(|| timed_out(self.deployment)))
+    }
+
+    async fn abandon_subtransaction(&mut self) {
+        // The call fails with the handler's error in any case.
+        let _ = Control::Rollback.execute(self.backend).await;
     }
 
     fn call_remote(&self, rpc: Rpc) -> BoxFuture<'static, Result<Reply>> {

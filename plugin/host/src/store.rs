@@ -66,7 +66,7 @@ pub(crate) fn text(value: &Datum) -> &str {
     if let Datum::Text(text) = value { text } else { "" }
 }
 
-fn from_json<T: DeserializeOwned>(value: &Datum) -> Result<T> {
+pub(crate) fn from_json<T: DeserializeOwned>(value: &Datum) -> Result<T> {
     serde_json::from_str(text(value))
         .map_err(|cause| error(b"XX001", format!("invalid row in cairn_plugin.versions: {cause}")))
 }

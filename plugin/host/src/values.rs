@@ -11,6 +11,14 @@ use cairn_sql_types::{Array, Datum, Type, TypeId, io};
 
 use crate::error::{Result, error};
 
+/// Returns whether the conversion of a routine's arguments and result depends on neither settings nor the current user.
+pub(crate) fn has_plain_types(routine: &Routine) -> bool {
+    const NUMBERS: [TypeId; 5] = [TypeId::INT2, TypeId::INT4, TypeId::INT8, TypeId::FLOAT4, TypeId::FLOAT8];
+    const OTHERS: [TypeId; 5] = [TypeId::BOOL, TypeId::TEXT, TypeId::VARCHAR, TypeId::BYTEA, TypeId::VOID];
+    let mut types = routine.inputs().map(|own| own.ty).chain([routine.result]).map(TypeId);
+    types.all(|ty| NUMBERS.contains(&ty) || OTHERS.contains(&ty))
+}
+
 pub(crate) fn to_value(backend: &Backend, ty: TypeId, datum: &Datum) -> Result<Value> {
     Ok(match datum {
         Datum::Null => Value::Null,
@@ -47,6 +55,8 @@ pub(crate) fn to_datum(backend: &Backend, ty: Type, value: Value) -> Result<Datu
         (Value::Integer(value), TypeId::INT4) if let Ok(value) = value.try_into() => Datum::Int4(value),
         (Value::Integer(value), TypeId::BOOL) => Datum::Bool(value != 0),
         (Value::Float(value), TypeId::FLOAT8) => Datum::Float8(value),
+        (Value::Boolean(value), TypeId::BOOL) => Datum::Bool(value),
+        (Value::Text(text), TypeId::TEXT) => Datum::text(io::utf8(text.as_bytes())?),
         (Value::Bytes(bytes), TypeId::BYTEA) => Datum::Bytea(bytes.into()),
         (Value::Bytes(bytes), _) => parse(io::utf8(&bytes)?)?,
         (Value::Boolean(value), _) => parse(&value.to_string())?,

@@ -68,7 +68,8 @@ pub(crate) struct Deployment {
     pub(crate) id: VersionId,
     pub(crate) is_linked: bool,
     pub(crate) component: Option<String>,
-    /// The configuration of each service, as JSON.
+    /// The configuration of each service, as JSON. The key [`LIMITS`] has `limits.origins`, because a new field would
+    /// change the messages between instances.
     pub(crate) config: BTreeMap<String, String>,
     /// The service for each path prefix.
     pub(crate) routes: BTreeMap<String, String>,
@@ -79,6 +80,11 @@ pub(crate) struct Deployment {
 }
 
 impl Deployment {
+    /// Returns `limits.origins`.
+    pub(crate) fn origins(&self) -> &str {
+        self.config.get(LIMITS).map_or("", String::as_str)
+    }
+
     /// Returns the service with the longest prefix of the path's segments.
     pub(crate) fn route(&self, path: &str) -> Option<&str> {
         let matches = |prefix: &str| {
@@ -136,6 +142,7 @@ impl Version {
                 ("memory_mb".to_owned(), DEFAULT_MEMORY_MB.into()),
                 ("timeout_ms".to_owned(), DEFAULT_TIMEOUT_MS.into()),
                 ("hosts".to_owned(), "".into()),
+                ("origins".to_owned(), "".into()),
             ]),
             service => self.service(service)?.default_configuration.clone(),
         };
@@ -163,6 +170,7 @@ impl Version {
             }
             "memory_mb" => 4096,
             "timeout_ms" => 86_400_000,
+            "origins" => return crate::cors::check_origins(value.as_str().unwrap_or_default()),
             _ => return hosts(value).iter().try_for_each(|host| self.check_host(host)),
         };
         match value.as_u64().is_some_and(|number| (1..=max).contains(&number)) {
@@ -187,11 +195,13 @@ impl Version {
 
     pub(crate) fn deployment(&self) -> Deployment {
         let (services, limit) = (&self.manifest.services, |key| self.config.get(LIMITS)?.get(key));
+        let config = services.iter().map(|own| (own.name.clone(), to_json(&self.config.get(&own.name))));
+        let origins = limit("origins").and_then(Value::as_str).map(|list| (LIMITS.to_owned(), list.to_owned()));
         Deployment {
             id: self.id.clone(),
             is_linked: self.is_linked,
             component: self.manifest.component.clone(),
-            config: services.iter().map(|own| (own.name.clone(), to_json(&self.config.get(&own.name)))).collect(),
+            config: config.chain(origins).collect(),
             routes: services.iter().filter_map(|own| Some((own.http.clone()?, own.name.clone()))).collect(),
             memory_max: limit("memory_mb").and_then(Value::as_u64).map_or(DEFAULT_MEMORY_MB, |size| size as usize)
                 << 20,

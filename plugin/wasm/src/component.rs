@@ -9,8 +9,8 @@ use wit_component::{ComponentEncoder, StringEncoding, embed_component_metadata};
 
 use crate::bindings::{Convert, Plugin, PluginPre, wit};
 use crate::call::{Program, SLICE_TICKS};
-use crate::invalid;
 use crate::memory::Account;
+use crate::{invalid, wasi};
 
 const CORE_MODULE_HEADER: &[u8] = b"\0asm\x01\0\0\0";
 
@@ -20,15 +20,21 @@ pub(crate) fn compile(engine: &Engine, bytes: &[u8]) -> Result<PluginPre<Account
     link(engine, &bytes).map_err(invalid)
 }
 
-/// Turns a core module, as the target `wasm32-unknown-unknown` produces it, into a component.
-fn wrap_module(engine: &Engine, mut module: Vec<u8>) -> Result<Vec<u8>> {
+/// Turns a core module, as the targets `wasm32-wasip1` and `wasm32-unknown-unknown` produce it, into a component.
+fn wrap_module(engine: &Engine, module: Vec<u8>) -> Result<Vec<u8>> {
     // The encoder panics if a section ends beyond the module.
     wasmtime::Module::validate(engine, &module).map_err(invalid)?;
+    let encoder = ComponentEncoder::default().module(&embed_world(module, WIT)?).map_err(invalid)?;
+    encoder.adapter(wasi::MODULE, &wasi::adapter()?).and_then(|mut encoder| encoder.encode()).map_err(invalid)
+}
+
+/// Declares that a core module implements the only world in `wit`.
+pub(crate) fn embed_world(mut module: Vec<u8>, wit: &str) -> Result<Vec<u8>> {
     let mut resolve = wit_parser::Resolve::new();
-    let package = resolve.push_str("plugin.wit", WIT).map_err(invalid)?;
+    let package = resolve.push_str("plugin.wit", wit).map_err(invalid)?;
     let world = resolve.select_world(&[package], None).map_err(invalid)?;
     embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8).map_err(invalid)?;
-    ComponentEncoder::default().module(&module).and_then(|mut encoder| encoder.encode()).map_err(invalid)
+    Ok(module)
 }
 
 fn link(engine: &Engine, bytes: &[u8]) -> wasmtime::Result<PluginPre<Account>> {
@@ -41,6 +47,7 @@ fn link(engine: &Engine, bytes: &[u8]) -> wasmtime::Result<PluginPre<Account>> {
             Ok((reply,))
         })
     })?;
+    wasi::link(&mut linker)?;
     PluginPre::new(linker.instantiate_pre(&Component::new(engine, bytes)?)?)
 }
 
@@ -58,6 +65,10 @@ impl Program for PluginPre<Account> {
         name: &str,
         event: Event,
     ) -> wasmtime::Result<Result<Reply>> {
-        Ok(exports.call_handle(store, name, &event.convert()).await?.convert())
+        let reply = exports.call_handle(&mut *store, name, &event.convert()).await?;
+        for is_error in [false, true] {
+            wasi::flush(store.data_mut(), is_error).await;
+        }
+        Ok(reply.convert())
     }
 }

@@ -12,7 +12,7 @@
 //!
 //! ## Reading order
 //!
-//! `call`, `component`, `function`, `compile_limits`, `memory`, `epoch`, `bindings`.
+//! `call`, `component`, `wasi`, `function`, `compile_limits`, `memory`, `epoch`, `bindings`.
 
 mod bindings;
 mod call;
@@ -21,6 +21,7 @@ mod component;
 mod epoch;
 mod function;
 mod memory;
+mod wasi;
 
 use std::sync::{Arc, OnceLock};
 

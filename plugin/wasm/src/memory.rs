@@ -64,12 +64,14 @@ pub(crate) struct Account {
     /// Holds the current size, so that the caller can read it.
     pub(crate) mailbox: Arc<Mailbox>,
     pub(crate) max: usize,
+    /// What the instance has written to standard output and to standard error since their last newlines.
+    pub(crate) unfinished_lines: [Vec<u8>; 2],
 }
 
 impl Account {
     pub(crate) fn open(budget: Arc<Budget>, mailbox: Arc<Mailbox>, max: usize) -> Result<Self> {
         budget.charge(STACK_BYTES)?;
-        Ok(Self { budget, mailbox, max })
+        Ok(Self { budget, mailbox, max, unfinished_lines: Default::default() })
     }
 
     /// Returns whether the instance is worth keeping. Idle instances use at most half of the budget.

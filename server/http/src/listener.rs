@@ -168,7 +168,8 @@ async fn until_expired(mut allowances: watch::Receiver<Option<Duration>>) {
 }
 
 async fn respond(shared: &Shared, request: hyper::Request<Incoming>) -> Response {
-    if let Err(error) = origin::check(request.headers(), &shared.settings.hosts) {
+    let any_origin = shared.router.checks_origin(request.uri().path());
+    if let Err(error) = origin::check(request.headers(), &shared.settings.hosts, any_origin) {
         return refuse(StatusCode::FORBIDDEN, &error);
     }
     let (head, body) = request.into_parts();

@@ -10,8 +10,8 @@ use cairn_client::{Error, Result};
 use hyper::HeaderMap;
 use hyper::header::{HOST, ORIGIN};
 
-/// Refuses an unknown host name, and an origin other than that host.
-pub(crate) fn check(headers: &HeaderMap, known_hosts: &[String]) -> Result<()> {
+/// Refuses an unknown host name, and unless `any_origin` is set, an origin other than that host.
+pub(crate) fn check(headers: &HeaderMap, known_hosts: &[String], any_origin: bool) -> Result<()> {
     if !headers.get_all(HOST).iter().all(|host| host.to_str().is_ok_and(|host| is_known(host, known_hosts))) {
         return Err(Error::new("42501", "unknown host name in the Host header; add it to instance.http_hosts"));
     }
@@ -19,7 +19,7 @@ pub(crate) fn check(headers: &HeaderMap, known_hosts: &[String]) -> Result<()> {
         let authority = origin.strip_prefix("http://").or_else(|| origin.strip_prefix("https://"));
         authority.zip(headers.get(HOST)).is_some_and(|(it, host)| it.as_bytes().eq_ignore_ascii_case(host.as_bytes()))
     };
-    match headers.get_all(ORIGIN).iter().all(|origin| origin.to_str().is_ok_and(is_own)) {
+    match any_origin || headers.get_all(ORIGIN).iter().all(|origin| origin.to_str().is_ok_and(is_own)) {
         true => Ok(()),
         false => Err(Error::new("42501", "requests from web pages of another origin are refused")),
     }

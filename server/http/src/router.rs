@@ -21,6 +21,8 @@ type Handler = Box<dyn Fn(Request) -> BoxFuture<Response> + Send + Sync>;
 #[derive(Default)]
 pub struct Router {
     routes: Vec<(Method, String, Handler)>,
+    /// The path prefixes whose handlers check the `Origin` header.
+    origin_checking_prefixes: Vec<String>,
 }
 
 impl Router {
@@ -31,6 +33,17 @@ impl Router {
         F: Future<Output = Response> + Send + 'static,
     {
         self.routes.push((method, path.to_owned(), Box::new(move |request| Box::pin(handler(request)))));
+    }
+
+    /// Leaves the check of the `Origin` header to the handlers of the paths with this prefix.
+    #[doc(hidden)]
+    pub fn delegate_origin_check(&mut self, prefix: &str) {
+        self.origin_checking_prefixes.push(prefix.to_owned());
+    }
+
+    /// Returns whether the handler of a path checks the `Origin` header.
+    pub(crate) fn checks_origin(&self, path: &str) -> bool {
+        self.origin_checking_prefixes.iter().any(|prefix| path.starts_with(prefix))
     }
 
     pub(crate) fn dispatch(&self, request: Request) -> BoxFuture<Response> {

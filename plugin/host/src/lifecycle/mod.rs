@@ -65,6 +65,8 @@ pub(crate) async fn execute(
 
 impl Lifecycle<'_> {
     async fn run(&mut self, id: &VersionId, action: &PluginAction) -> Result<()> {
+        // `cairn plugin dev` writes the tables itself.
+        self.coordinator.versions.invalidate();
         self.others = store::read_versions(self.core, self.admin.database.oid).await?;
         self.others.retain(|version| version.id.name == id.name);
         let found = self.others.extract_if(.., |version| version.id.version == id.version).next();

@@ -1,6 +1,7 @@
 //! `cairn plugin`: creating, building, testing and uploading packages.
 
 mod build;
+mod dev;
 mod template;
 mod test;
 
@@ -37,6 +38,19 @@ pub(super) enum PluginCommand {
         /// A setting to make before the migrations run.
         #[arg(long = "set", value_name = "SECTION.KEY=VALUE")]
         settings: Vec<String>,
+    },
+    /// Enables a package in a database, and replaces its code whenever a file changes, without a new version.
+    Dev {
+        #[command(flatten)]
+        source: Source,
+        #[command(flatten)]
+        destination: Destination,
+        /// A setting to make before the migrations run.
+        #[arg(long = "set", value_name = "SECTION.KEY=VALUE")]
+        settings: Vec<String>,
+        /// Exit instead of waiting for changes.
+        #[arg(long)]
+        once: bool,
     },
     /// Uploads a package to a database, for CREATE PLUGIN.
     Install {
@@ -89,6 +103,10 @@ impl PluginCommand {
                 false => Err("there is nothing to build: manifest.yaml names no component".into()),
             },
             Self::Test { source, settings } => test::run(&source.read()?, &source.package, &settings, engines),
+            Self::Dev { source, destination, settings, once } => match once {
+                true => dev::deploy_once(&source, &destination, &settings, engines),
+                false => dev::watch(&source, &destination, &settings, engines),
+            },
             Self::Install { source, destination } => {
                 let package = source.read()?;
                 destination.run(engines, |connection| install(connection, &package))?;
@@ -113,8 +131,12 @@ impl PluginCommand {
 }
 
 impl Source {
+    fn needs_build(&self) -> bool {
+        !self.no_build && self.package.join("Cargo.toml").exists()
+    }
+
     fn read(&self) -> Result<Package, BoxError> {
-        if !self.no_build && self.package.join("Cargo.toml").exists() {
+        if self.needs_build() {
             build::build(&self.package)?;
         }
         let package = Package::read(&self.package).map_err(|error| error.fields().message.clone())?;
@@ -163,9 +185,14 @@ fn install(connection: &mut Connection, package: &Package) -> Result<()> {
             return Ok(());
         }
         delete(connection, name, version)?;
-        package.pieces().try_for_each(|(path, number, bytes)| {
-            connection.execute_with(INSERT_PIECE, &[&name, &version, &path, &number, &bytes]).map(drop)
-        })
+        insert_files(connection, package)
+    })
+}
+
+fn insert_files(connection: &mut Connection, package: &Package) -> Result<()> {
+    let (name, version) = (package.name(), package.version());
+    package.pieces().try_for_each(|(path, number, bytes)| {
+        connection.execute_with(INSERT_PIECE, &[&name, &version, &path, &number, &bytes]).map(drop)
     })
 }
 

@@ -25,7 +25,7 @@ pub(super) fn run(
     let mut failed = 0;
     for file in &files {
         let database = Options::new().engines(engines).open_memory()?;
-        enable(&mut database.connect()?, package, settings)?;
+        super::dev::deploy(&mut database.connect()?, package, settings)?;
         let result = run_file(&database, package.name(), file);
         failed += usize::from(result.is_err());
         process::print(&format!(
@@ -36,29 +36,6 @@ pub(super) fn run(
         database.close()?;
     }
     if failed == 0 { Ok(()) } else { Err(format!("{failed} of {} tests failed", files.len()).into()) }
-}
-
-fn enable(connection: &mut Connection, package: &Package, settings: &[String]) -> Result<(), BoxError> {
-    let (plugin, quote) = (super::sql_identity(package), |name: &str| format!("\"{}\"", name.replace('"', "\"\"")));
-    super::install(connection, package)?;
-    connection.execute(&format!("CREATE PLUGIN {plugin}"))?;
-    for setting in settings {
-        let parts = setting.split_once('=').and_then(|(name, value)| Some((name.split_once('.')?, value)));
-        let ((section, key), value) =
-            parts.ok_or_else(|| format!("--set needs SECTION.KEY=VALUE, got \"{setting}\""))?;
-        connection.execute(&format!(
-            "ALTER PLUGIN {plugin} SET {}.{} = '{}'",
-            quote(section),
-            quote(key),
-            value.replace('\'', "''")
-        ))?;
-    }
-    connection.execute(&format!("ALTER PLUGIN {} MIGRATE TO '{}'", package.name(), package.version()))?;
-    for service in package.services() {
-        connection.execute(&format!("ALTER PLUGIN {plugin} ADD SERVICE {} TO TIER default", quote(service)))?;
-    }
-    connection.execute(&format!("ALTER PLUGIN {plugin} ENABLE"))?;
-    Ok(())
 }
 
 fn run_file(database: &Database, plugin: &str, file: &Path) -> Result<(), BoxError> {

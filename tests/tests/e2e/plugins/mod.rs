@@ -2,6 +2,7 @@
 
 mod calls;
 mod cluster;
+mod development;
 mod isolation;
 mod libraries;
 mod lifecycle;
