@@ -84,6 +84,9 @@ impl Instance {
         let (node_metrics, sessions) = (resources.metrics(), [cancels.clone(), accepted.clone()]);
         let subscriptions = resources.subscriptions();
         let analytics = settings::analytics(&config, location.path())?;
+        if matches!(replayed, Replayed::Replicated(_)) {
+            crate::query_network::enable(&analytics, &config)?;
+        }
         let context = Rc::new(Context {
             metrics: node_metrics.register(&storage.engines, &analytics),
             statistics: Arc::new(CumulativeStatistics::new(Box::new(move || {

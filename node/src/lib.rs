@@ -72,6 +72,7 @@ mod maintenance;
 mod memory;
 mod metrics;
 mod options;
+mod query_network;
 mod reader_cores;
 mod readers;
 mod reception;

@@ -6,12 +6,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use cairn_sql_binder::tree::Expr as Tree;
-use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::functions::Facts;
+use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_types::kernel::{EvalContext, EvalSettings, Function, Host};
 use cairn_sql_types::zone::Zone;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId, guard, large};
 use cairn_txn::SnapshotView;
+use rustc_hash::FxHashMap;
 
 use crate::column_cache::ColumnCache;
 use crate::instrument::Measured;
@@ -45,6 +46,8 @@ pub(crate) struct Run {
     pub(crate) cancel: Arc<AtomicBool>,
     /// Set when the query has ended or its consumer has dropped the rows.
     pub(crate) stop: Arc<AtomicBool>,
+    /// The estimated rows of the tables that the workers of a distributed query scan.
+    pub(crate) remote_rows: FxHashMap<Oid, u64>,
 }
 
 impl Run {
@@ -67,6 +70,7 @@ impl Run {
             assumptions: Assumptions::default(),
             cancel: Arc::default(),
             stop: Arc::default(),
+            remote_rows: FxHashMap::default(),
         }
     }
 

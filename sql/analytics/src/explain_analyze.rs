@@ -9,6 +9,7 @@ use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, SortMergeJoinExec};
 use datafusion::physical_plan::projection::ProjectionExec;
 
+use crate::distributed::BoundaryExec;
 use crate::explain::{join_kind, materialized_kind, tree_of};
 use crate::gather::GatherExec;
 use crate::instrument::InstrumentedExec;
@@ -28,6 +29,9 @@ fn nodes(plan: &Arc<dyn ExecutionPlan>, shown: &mut Vec<*const Materialized>) ->
         Some(watched) => (&watched.plan, Some(watched.actual())),
         None => (plan, None),
     };
+    if let Some(stages) = plan.downcast_ref::<BoundaryExec>().and_then(|boundary| boundary.explained.clone()) {
+        return vec![PlanNode { actual, ..stages }];
+    }
     let mut children = Vec::new();
     for child in plan.children() {
         children.extend(nodes(child, shown));
@@ -45,7 +49,8 @@ fn nodes(plan: &Arc<dyn ExecutionPlan>, shown: &mut Vec<*const Materialized>) ->
     }
 }
 
-fn describe(plan: &Arc<dyn ExecutionPlan>) -> Option<PlanNode> {
+/// Describes one operator, unless EXPLAIN omits it.
+pub(crate) fn describe(plan: &Arc<dyn ExecutionPlan>) -> Option<PlanNode> {
     let is_merged_above = plan.downcast_ref::<GatherExec>().is_some_and(GatherExec::is_partitioned);
     let passes_on = plan.is::<CooperativeExec>() || plan.is::<WrapperExec>() || plan.is::<OuterJoinFenceExec>();
     if plan.is::<ProjectionExec>() || passes_on || is_merged_above {

@@ -35,7 +35,7 @@ pub(crate) struct Eval {
     pub(crate) tree: Arc<Tree>,
     /// Compiled on the first call. A condition that is pushed into a scan is never called.
     program: OnceLock<Program>,
-    inputs: Vec<TypeId>,
+    pub(crate) inputs: Vec<TypeId>,
     run: Arc<Run>,
     signature: Signature,
 }
@@ -47,7 +47,7 @@ impl Eval {
         Ok(call(Self::new(Arc::new(tree), inputs, run)?, args))
     }
 
-    fn new(written: Arc<Tree>, inputs: Vec<TypeId>, run: &Arc<Run>) -> Result<Self, SqlError> {
+    pub(crate) fn new(written: Arc<Tree>, inputs: Vec<TypeId>, run: &Arc<Run>) -> Result<Self, SqlError> {
         let tree = match written.any(|part| matches!(part, Tree::Param(..))) {
             true => Arc::new(run.bound(Tree::clone(&written))?),
             false => written.clone(),
@@ -161,7 +161,7 @@ impl SortableKey {
         call(Self::new(ty), vec![value])
     }
 
-    fn new(ty: TypeId) -> Self {
+    pub(crate) fn new(ty: TypeId) -> Self {
         Self { ty, signature: any_arguments(false), rows: Mutex::default() }
     }
 }

@@ -72,6 +72,13 @@ impl Measured {
         *self.tree.lock().unwrap_or_else(PoisonError::into_inner) = Some(tree);
     }
 
+    /// Changes the measured plan, if the query has finished.
+    pub(crate) fn update(&self, change: impl FnOnce(&mut PlanTree)) {
+        if let Some(tree) = self.tree.lock().unwrap_or_else(PoisonError::into_inner).as_mut() {
+            change(tree);
+        }
+    }
+
     pub(crate) fn note_row_wise(&self, name: &'static str) {
         self.row_wise.lock().unwrap_or_else(PoisonError::into_inner).insert(name);
     }

@@ -37,7 +37,7 @@
 //!
 //! `run` and `context`; `lower` (planning); `value`, `function` and `columns` (values and expressions); `leaf` and
 //! `column_cache` (scans); `aggregate`, `sort`, `window` and `materialize`; `parallel` and `top_n`; `plan_cache`;
-//! `pool`, `budget` and `throttle`.
+//! `pool`, `budget` and `throttle`; `distributed` (queries on several instances).
 
 mod aggregate;
 mod append;
@@ -51,6 +51,8 @@ mod compat;
 mod context;
 mod decimal;
 mod detached;
+#[doc(hidden)]
+pub mod distributed;
 mod error;
 mod eval;
 mod exchange;
@@ -148,6 +150,7 @@ pub struct Analytics {
     throttle: Arc<Throttle>,
     spill_dir: PathBuf,
     pool: Pool,
+    peers: distributed::Peers,
 }
 
 /// A query that has been planned successfully and can be run repeatedly.
@@ -219,7 +222,16 @@ impl Analytics {
         let cache = Arc::new(ColumnCache::new(config.copies));
         let (resources, running) = (Arc::new(resources), Running::default());
         let throttle = Arc::new(Throttle::new(config.threads.count, 100));
-        Ok(Self { resources, cache, running, threads: config.threads, throttle, spill_dir, pool })
+        Ok(Self {
+            resources,
+            cache,
+            running,
+            threads: config.threads,
+            throttle,
+            spill_dir,
+            pool,
+            peers: Default::default(),
+        })
     }
 
     /// Creates a pool for deterministic simulation, which runs each query to completion on the calling thread and
@@ -293,10 +305,22 @@ impl Analytics {
     pub fn run_with_quota(&self, query: &Arc<PreparedQuery>, input: Input, quota: Option<MemoryQuota>) -> Rows {
         let ahead = if self.pool.has_threads() { BATCHES_AHEAD } else { Semaphore::MAX_PERMITS };
         let (sender, batches) = mpsc::channel(ahead);
-        let stop = Arc::new(AtomicBool::new(false));
+        let run = Arc::new(self.new_run(input));
+        let stop = run.stop.clone();
+        let (query, mut resources, refused) = (query.clone(), self.resources.clone(), sender.clone());
+        Arc::make_mut(&mut resources).quota = quota;
+        if let Err(error) = self.pool.run(move |permit| run::execute(query, run, resources, sender, permit)) {
+            // The channel is new, so it has capacity.
+            let _ = refused.try_send(Some(Err(no_thread(error))));
+        }
+        Rows { batches, ended: false, _stop: StopOnDrop(stop) }
+    }
+
+    /// Registers a run, and gives it its share of the threads.
+    fn new_run(&self, input: Input) -> Run {
         let progress = self.running.begin(input.facts.process);
         let threads = self.threads.among(self.running.all().len()).wanted(input.parallel);
-        let run = Arc::new(Run {
+        Run {
             view: Some(input.view),
             catalog: input.catalog,
             params: input.params,
@@ -311,15 +335,9 @@ impl Analytics {
             computed: leaf::SystemRowCache::default(),
             assumptions: Assumptions::default(),
             cancel: input.cancel,
-            stop: stop.clone(),
-        });
-        let (query, mut resources, refused) = (query.clone(), self.resources.clone(), sender.clone());
-        Arc::make_mut(&mut resources).quota = quota;
-        if let Err(error) = self.pool.run(move |permit| run::execute(query, run, resources, sender, permit)) {
-            // The channel is new, so it has capacity.
-            let _ = refused.try_send(Some(Err(no_thread(error))));
+            stop: Arc::default(),
+            remote_rows: Default::default(),
         }
-        Rows { batches, ended: false, _stop: StopOnDrop(stop) }
     }
 
     /// Returns the progress of the running queries.

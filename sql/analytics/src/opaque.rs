@@ -127,8 +127,13 @@ pub(crate) fn decode(ty: TypeId, bytes: &[u8]) -> Result<Datum, SqlError> {
     match ty {
         TypeId::BYTEA => Ok(Datum::Bytea(bytes.into())),
         TypeId::UUID => bytes.try_into().map(Datum::Uuid).map_err(|_| damaged()),
-        _ => Source(bytes).value(),
+        _ => decode_tagged(bytes),
     }
+}
+
+/// Decodes a value from [`encode`].
+pub(crate) fn decode_tagged(bytes: &[u8]) -> Result<Datum, SqlError> {
+    Source(bytes).value()
 }
 
 /// Decodes rows, each of which is a column count followed by values from [`encode`].

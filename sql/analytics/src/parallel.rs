@@ -106,6 +106,11 @@ impl PhysicalOptimizerRule for Parallelize {
     }
 }
 
+/// Parallelizes a plan whose consumer accepts its rows in any order, unless the plan sorts them.
+pub(crate) fn in_any_order(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
+    parallelized(plan, true).map(gathered)
+}
+
 /// What an operator accepts from one of its inputs.
 #[derive(Clone, Copy)]
 struct Input {

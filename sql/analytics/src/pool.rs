@@ -85,8 +85,30 @@ impl Pool {
             work(runtime);
             return Ok(());
         }
+        self.submit(Box::new(work))
+    }
+
+    /// Submits a job with its own runtime for tasks and sockets, which all end with it. The job starts at once, with a
+    /// permit that it has not taken yet. It is dropped if the runtime cannot be created.
+    pub(crate) fn run_with_network<F, W>(&self, threads: usize, job: F) -> io::Result<()>
+    where
+        F: FnOnce(Permit) -> W + Send + 'static,
+        W: Future<Output = ()>,
+    {
+        let permit = Permit { permits: self.permits.clone(), held: None };
+        self.submit(Box::new(move |_: &Runtime| {
+            let mut builder = Builder::new_multi_thread();
+            // A second thread serves the sockets while an operator computes.
+            builder.worker_threads(threads.max(2)).thread_name("analytics-stage").thread_stack_size(STACK_BYTES);
+            if let Ok(runtime) = builder.enable_all().build() {
+                runtime.block_on(job(permit));
+            }
+        }))
+    }
+
+    fn submit(&self, job: Job) -> io::Result<()> {
         let mut queue = self.shared.queue();
-        queue.jobs.push_back(Box::new(work));
+        queue.jobs.push_back(job);
         if queue.jobs.len() > queue.idle
             && let Err(error) = self.shared.clone().start()
         {
@@ -149,7 +171,7 @@ pub(crate) struct Permit {
 }
 
 impl Permit {
-    async fn take(&mut self) {
+    pub(crate) async fn take(&mut self) {
         // The semaphore is never closed.
         self.held = self.permits.clone().acquire_owned().await.ok();
     }

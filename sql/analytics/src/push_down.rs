@@ -29,7 +29,7 @@ use crate::context::Run;
 use crate::function::Eval;
 
 /// The condition of a security barrier. Its argument says whether it admits leakproof conditions.
-static BARRIER: Function = Function {
+pub(crate) static BARRIER: Function = Function {
     oid: 0,
     name: "security_barrier",
     args: &[TypeId::BOOL],

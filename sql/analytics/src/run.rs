@@ -107,6 +107,12 @@ pub(crate) enum MemoryMode {
     TooLarge,
 }
 
+impl MemoryMode {
+    pub(crate) fn of(spills: bool) -> Self {
+        if spills { Self::TooLarge } else { Self::Fit }
+    }
+}
+
 /// Creates the DataFusion session of one query, with its own memory pool, one partition, and only the rules that Cairn
 /// relies on. No rule resolves names, coerces types or folds constants.
 pub(crate) fn session(
@@ -182,6 +188,16 @@ pub(crate) fn plan(
     Ok((session.optimize(&plan).map_err(unwrap)?, types))
 }
 
+/// Returns the physical plan of an optimized logical plan.
+pub(crate) async fn physical_plan(
+    plan: &LogicalPlan,
+    session: &SessionState,
+) -> Result<Arc<dyn ExecutionPlan>, SqlError> {
+    materialize::prune_columns(plan, session).map_err(unwrap)?;
+    // Call the planner directly, because the session would optimize the plan again.
+    Planner.create_physical_plan(plan, session).await.map_err(unwrap)
+}
+
 /// Runs a query on a pool thread and sends its rows, stopping early if the receiver is dropped. Operators poll for
 /// cancellation themselves ([`Run::check_cancel`]).
 pub(crate) async fn execute(
@@ -231,9 +247,7 @@ async fn produce(
             MemoryMode::Fit if size.rows == BATCH => query.plan.or_plan(run, anew)?,
             _ => anew()?,
         };
-        materialize::prune_columns(&plan, &session).map_err(unwrap)?;
-        // Call the planner directly, because the session would optimize the plan again.
-        Ok((Planner.create_physical_plan(&plan, &session).await.map_err(unwrap)?, types))
+        Ok((physical_plan(&plan, &session).await?, types))
     };
     let (physical, types) = checkpoints::guarded(run, planning).await?;
     let mut stream = execute_stream(physical.clone(), session.task_ctx()).map_err(unwrap)?;
@@ -252,7 +266,10 @@ async fn produce(
 
 /// Returns the next batch. Every leaf yields periodically, so this also stops a plan whose operators do not poll for
 /// cancellation, such as a DISTINCT over materialized rows.
-async fn next_batch(stream: &mut SendableRecordBatchStream, run: &Run) -> Result<Option<RecordBatch>, SqlError> {
+pub(crate) async fn next_batch(
+    stream: &mut SendableRecordBatchStream,
+    run: &Run,
+) -> Result<Option<RecordBatch>, SqlError> {
     std::future::poll_fn(|context| {
         let polled = stream.poll_next_unpin(context);
         if !matches!(polled, Poll::Ready(None)) {

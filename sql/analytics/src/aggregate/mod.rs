@@ -46,7 +46,7 @@ pub(crate) enum Kernel {
 
 /// The stage of a two-stage aggregation, which merges finer groups into coarser ones. A state is passed as one struct
 /// column.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub(crate) enum Stage {
     /// From rows to results.
     Whole,
@@ -110,7 +110,7 @@ impl Call {
         Expr::AggregateFunction(AggregateFunction::new_udf(self.function(), args, false, None, Vec::new(), None))
     }
 
-    fn function(self) -> Arc<AggregateUDF> {
+    pub(crate) fn function(self) -> Arc<AggregateUDF> {
         Arc::new(AggregateUDF::new_from_impl(Udaf { call: Arc::new(self), signature: any_arguments(false) }))
     }
 
@@ -246,14 +246,19 @@ pub(crate) fn size_of_datum(datum: &Datum) -> usize {
     size_of::<Datum>() + heap
 }
 
+/// Returns the call that one of Cairn's aggregates computes.
+pub(crate) fn call_of(function: &AggregateUDF) -> Option<&Call> {
+    function.inner().downcast_ref::<Udaf>().map(|function| &*function.call)
+}
+
 /// Returns whether the aggregate's result is independent of the input order.
 pub(crate) fn ignores_order(function: &AggregateUDF) -> bool {
-    function.inner().downcast_ref::<Udaf>().is_some_and(|function| function.call.ignores_order())
+    call_of(function).is_some_and(Call::ignores_order)
 }
 
 /// Returns whether several threads can compute partial results of this aggregate.
 pub(crate) fn is_mergeable(function: &AggregateUDF) -> bool {
-    function.inner().downcast_ref::<Udaf>().is_some_and(|function| function.call.is_mergeable())
+    call_of(function).is_some_and(Call::is_mergeable)
 }
 
 /// Rebinds one of Cairn's aggregates to another run. Returns `None` for any other function.

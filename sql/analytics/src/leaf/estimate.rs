@@ -31,6 +31,9 @@ pub(crate) fn rows(source: &Source, run: &Run) -> usize {
         Source::System(_) => SYSTEM_ROWS,
         Source::Sequence(_) => 1,
         Source::File(file) => file.rows_about(),
+        Source::Table(table) if let Some(rows) = run.remote_rows.get(&table.oid) => {
+            usize::try_from(*rows).unwrap_or(usize::MAX)
+        }
         Source::Table(table) => match &run.view {
             Some(view) => usize::try_from(view.rows_about(table.space)).unwrap_or(usize::MAX),
             None => TABLE_ROWS,

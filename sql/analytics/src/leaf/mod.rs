@@ -92,14 +92,55 @@ impl Leaf {
 
     /// Converts the pushed-down filters and chooses an access path.
     pub(crate) fn plan(&self, filters: &[Expr]) -> Result<(Vec<Condition>, Option<Access>)> {
+        let conditions = self.conditions(filters)?;
+        let access = self.access(&conditions)?;
+        Ok((conditions, access))
+    }
+
+    fn conditions(&self, filters: &[Expr]) -> Result<Vec<Condition>> {
         let conditions = filters.iter().map(|filter| Condition::new(filter, &self.names).map_err(wrap));
         let mut conditions = conditions.collect::<Result<Vec<_>>>()?;
         conditions.sort_by_cached_key(|condition| condition.tree.condition_cost());
-        let access = match &self.source {
-            Source::Table(table) => Some(key::choose(table, &conditions, &self.run).map_err(wrap)?),
-            _ => None,
+        Ok(conditions)
+    }
+
+    fn access(&self, conditions: &[Condition]) -> Result<Option<Access>> {
+        match &self.source {
+            Source::Table(table) => key::choose(table, conditions, &self.run).map(Some).map_err(wrap),
+            _ => Ok(None),
+        }
+    }
+
+    /// Plans a scan of these columns, which tests the conditions in the given order.
+    pub(crate) fn physical(
+        &self,
+        columns: Vec<usize>,
+        conditions: Vec<Condition>,
+        limit: Option<usize>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        self.source.check(&self.run).map_err(wrap)?;
+        let access = self.access(&conditions)?;
+        let schema = Arc::new(self.schema.project(&columns)?);
+        let all = estimate::rows(&self.source, &self.run);
+        let estimate = match (&self.source, &access) {
+            (Source::Table(table), Some(access)) => estimate::passing_of(table, all, access, &conditions, &self.run),
+            _ => estimate::passing(all, access.as_ref(), &conditions),
         };
-        Ok((conditions, access))
+        let wanted = ScanSpec::new(columns, conditions, limit, &self.types).map_err(wrap)?;
+        let (source, run) = (self.source.bound(&self.run).map_err(wrap)?, self.run.clone());
+        let properties = properties(schema, EmissionType::Incremental);
+        let leaf = LeafExec {
+            source,
+            access,
+            wanted,
+            offered: Vec::new(),
+            top: None,
+            estimate,
+            properties,
+            shared: None,
+            run,
+        };
+        Ok(Arc::new(leaf))
     }
 }
 
@@ -130,39 +171,17 @@ impl TableProvider for Leaf {
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         checkpoint();
-        self.source.check(&self.run).map_err(wrap)?;
         let columns = projection.cloned().unwrap_or_else(|| (0..self.types.len()).collect());
-        let (conditions, access) = self.plan(filters)?;
-        let schema = Arc::new(self.schema.project(&columns)?);
-        let all = estimate::rows(&self.source, &self.run);
-        let estimate = match (&self.source, &access) {
-            (Source::Table(table), Some(access)) => estimate::passing_of(table, all, access, &conditions, &self.run),
-            _ => estimate::passing(all, access.as_ref(), &conditions),
-        };
-        let wanted = ScanSpec::new(columns, conditions, limit, &self.types).map_err(wrap)?;
-        let (source, run) = (self.source.bound(&self.run).map_err(wrap)?, self.run.clone());
-        let properties = properties(schema, EmissionType::Incremental);
-        let leaf = LeafExec {
-            source,
-            access,
-            wanted,
-            offered: Vec::new(),
-            top: None,
-            estimate,
-            properties,
-            shared: None,
-            run,
-        };
-        Ok(Arc::new(leaf))
+        self.physical(columns, self.conditions(filters)?, limit)
     }
 }
 
 /// The physical scan.
 #[derive(Clone)]
 pub(crate) struct LeafExec {
-    source: Source,
+    pub(crate) source: Source,
     access: Option<Access>,
-    wanted: ScanSpec,
+    pub(crate) wanted: ScanSpec,
     /// Dynamic filters from joins above.
     offered: Vec<DynamicFilter>,
     /// The filter of a sort with a limit above.

@@ -66,6 +66,8 @@ impl Source {
     /// Raises 40001 if the table was rewritten after the snapshot.
     pub(crate) fn check(&self, run: &Run) -> Result<(), SqlError> {
         match self {
+            // Each worker checks its own snapshot.
+            Source::Table(table) if run.remote_rows.contains_key(&table.oid) => Ok(()),
             Source::Table(table) if run.view.as_ref().is_some_and(|view| is_newer(table, view.at())) => {
                 Err(SqlError::new(
                     SqlState::SERIALIZATION_FAILURE,

@@ -90,7 +90,7 @@ impl Lowerer {
 }
 
 /// [`datetime_key`] as a function that plans can call.
-static DATETIME_KEY: Function = Function {
+pub(crate) static DATETIME_KEY: Function = Function {
     oid: 0,
     name: "datetime_key",
     args: &[TypeId::ANYELEMENT, TypeId::BOOL],

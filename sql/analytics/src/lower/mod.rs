@@ -55,6 +55,7 @@ mod setcall;
 mod subquery;
 mod window;
 
+pub(crate) use join_keys::DATETIME_KEY;
 pub(crate) use scope::is_volatile;
 
 use std::sync::Arc;

@@ -31,7 +31,9 @@ use datafusion::datasource::source_as_provider;
 use datafusion::execution::TaskContext;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, TableScan, TableType};
 use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_plan::execution_plan::EmissionType;
+use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, RecordBatchStream, SendableRecordBatchStream,
 };
@@ -96,7 +98,7 @@ impl Materialized {
         }
     }
 
-    fn is_single(&self) -> bool {
+    pub(crate) fn is_single(&self) -> bool {
         self.single.load(Ordering::Relaxed)
     }
 
@@ -273,6 +275,30 @@ pub(crate) struct MaterializeExec {
 }
 
 impl MaterializeExec {
+    /// Materializes a physical plan, and returns a reader that can be executed any number of times.
+    pub(crate) fn over(plan: Arc<dyn ExecutionPlan>, name: Option<Arc<str>>) -> Result<Arc<dyn ExecutionPlan>> {
+        let schema = plan.schema();
+        let materialized = Materialized {
+            schema: schema.clone(),
+            physical: tokio::sync::OnceCell::new_with(Some(plan)),
+            ..Materialized::new(LogicalPlanBuilder::empty(false).build()?, name, false)
+        };
+        Ok(Arc::new(Self {
+            materialized: Arc::new(materialized),
+            columns: (0..schema.fields().len()).collect(),
+            properties: properties(schema, EmissionType::Incremental),
+        }))
+    }
+
+    /// Projects a plan with the stored columns to those that this reader returns.
+    pub(crate) fn projection(&self, stored: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
+        let (from, to) = (stored.schema(), self.schema());
+        let columns = self.columns.iter().zip(to.fields()).map(|(at, field)| {
+            (Arc::new(Column::new(from.field(*at).name(), *at)) as Arc<dyn PhysicalExpr>, field.name().clone())
+        });
+        Ok(Arc::new(ProjectionExec::try_new(columns, stored)?))
+    }
+
     pub(crate) fn materialized(&self) -> &Arc<Materialized> {
         &self.materialized
     }

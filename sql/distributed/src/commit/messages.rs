@@ -19,6 +19,7 @@ use crate::commit::rules::Outcome;
 use crate::commit::shard;
 use crate::participant::connection::RemoteSession;
 use crate::participant::pool::unreachable_error;
+use crate::query::workers::participant::WorkerRequest;
 use crate::state::CoreStateExt;
 use crate::transaction::recovery;
 
@@ -64,6 +65,8 @@ pub(crate) enum Request {
     CancelWaits(i32),
     /// Carries a request for the shard's change log.
     Changes(String),
+    /// Starts or finishes the session's worker for a distributed query.
+    Worker(WorkerRequest),
 }
 
 /// A prepared part of a distributed transaction.

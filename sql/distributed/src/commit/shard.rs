@@ -33,6 +33,7 @@ use tokio::sync::Notify;
 use crate::commit::heartbeat;
 use crate::commit::messages::{CATALOG_SHARD, Decision, PREFIX, Request, UndecidedPart, decode, encode};
 use crate::commit::rules::{NO_TIMESTAMP, Outcome, Status};
+use crate::query::workers;
 use crate::state::CoreStateExt;
 
 /// A part that has waited this long for its outcome is given to a resolver.
@@ -126,6 +127,7 @@ pub(crate) async fn serve(backend: &mut Backend, query: &str) -> Result<String, 
             Ok(encode(&()))
         }
         Request::Heartbeat(coordinator) => Ok(encode(&heartbeat::record_beat(&core, &coordinator, &backend.activity))),
+        Request::Worker(request) => Ok(Box::pin(workers::participant::serve(backend, request)).await?),
         request => answer(&core, &request).await,
     }
 }
@@ -173,7 +175,7 @@ pub(crate) async fn answer(core: &Rc<Core>, request: &Request) -> Result<String,
             core.in_catalog_transaction(remove).await?;
         }
         Request::Supersede(coordinator) => heartbeat::end_predecessors(core, coordinator),
-        Request::Prepare { .. } | Request::Attach(_) | Request::Heartbeat(_) => {
+        Request::Prepare { .. } | Request::Attach(_) | Request::Heartbeat(_) | Request::Worker(_) => {
             return Err(SqlError::internal("the request needs a session"));
         }
     }

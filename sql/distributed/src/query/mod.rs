@@ -12,11 +12,13 @@ pub(crate) mod gather;
 pub mod local_route;
 pub(crate) mod locking;
 pub(crate) mod partial;
+mod partitions;
 pub(crate) mod replicas;
 pub(crate) mod results;
 pub(crate) mod routing;
 pub(crate) mod shard_statement;
 #[doc(hidden)]
 pub mod sizes;
+pub(crate) mod workers;
 
 pub use crate::compat::{fast_path, fast_path_gate};

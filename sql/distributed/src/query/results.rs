@@ -179,7 +179,7 @@ async fn query_in_parallel<T>(
             break;
         }
     }
-    let response = match done {
+    let mut response = match done {
         Ok(()) => listen(backend, &mut participants).await,
         Err(error) => Err(error.into()),
     };
@@ -187,7 +187,13 @@ async fn query_in_parallel<T>(
     for mut participant in participants {
         if participant.remote.in_flight && !is_canceled {
             // Drain the pending response, so that the participant remains usable after a ROLLBACK TO.
-            let _ = deadlock::receive_batch(backend, &mut participant, deadline).await;
+            let drained = deadlock::receive_batch(backend, &mut participant, deadline).await;
+            // After too many rows the caller tries another plan, which a failed participant could not run.
+            if let (Err(cause), Err(Failure::Sql(error))) = (drained, &response)
+                && error.state() == SqlState::PROGRAM_LIMIT_EXCEEDED
+            {
+                response = Err(cause.into());
+            }
         }
         pool::release_participant(backend.remote_state.get_mut(), participant);
     }
@@ -248,6 +254,7 @@ pub(crate) async fn for_each_remote_batch(
                     continue;
                 }
                 let batch = deadlock::receive_batch(backend, &mut participants[at], deadline).await?;
+                backend.remote_state.get_mut().fetch_budget.spend(batch.rows.len())?;
                 in_progress[at] = batch.tag.is_none();
                 if in_progress[at] {
                     backend.interruptible(deadline, participants[at].remote.send_pending()).await??;

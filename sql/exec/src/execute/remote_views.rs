@@ -63,8 +63,9 @@ pub fn number_statement(backend: &mut Backend, prepared: &Prepared) {
 /// Makes a participant's query read at the number that the coordinator has asked for. The participant has written
 /// nothing between that number and the first one at or above it that it has recorded.
 #[cold]
-pub(crate) fn use_numbered_view(backend: &mut Backend) {
-    let (_, read) = backend.settings.decoded().views;
+#[doc(hidden)]
+pub fn use_numbered_view(backend: &mut Backend) {
+    let (_, read @ 1..) = backend.settings.decoded().views else { return };
     let views = backend.state.active_ref().map_or(&[][..], |active| &active.numbered_views);
     if let Some((_, view)) = views.get(views.partition_point(|(number, _)| *number < read)) {
         backend.statement.scratch.view = Some(*view);

@@ -4,7 +4,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use cairn_sql_analytics::Spool;
-use cairn_sql_types::{Datum, SqlError};
+use cairn_sql_binder::tree::OutputColumn;
+use cairn_sql_parser::Notice;
+use cairn_sql_parser::files::{FileRelation, FileRows};
+use cairn_sql_types::kernel::EvalContext;
+use cairn_sql_types::{Datum, SqlError, Type};
 
 use crate::backend::Backend;
 use crate::execute::sinks::row_bytes;
@@ -76,5 +80,61 @@ impl RowBuffer {
             }
             _ => Ok(self.rows[first - self.spooled..].iter().take(BATCH_ROWS).cloned().collect()),
         }
+    }
+}
+
+/// A query's buffered result, as a relation that another query can scan.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct BufferedResult {
+    name: &'static str,
+    columns: Vec<(Arc<str>, Type)>,
+    pub(crate) rows: RowBuffer,
+}
+
+impl BufferedResult {
+    /// Creates a relation that EXPLAIN shows under `name`.
+    pub fn new(name: &'static str, columns: &[OutputColumn], rows: RowBuffer) -> Self {
+        Self { name, columns: columns.iter().map(|column| (column.name.clone(), column.ty)).collect(), rows }
+    }
+}
+
+impl FileRelation for BufferedResult {
+    fn function(&self) -> &'static str {
+        self.name
+    }
+
+    fn columns(&self) -> &[(Arc<str>, Type)] {
+        &self.columns
+    }
+
+    fn rows_about(&self) -> usize {
+        self.rows.count()
+    }
+
+    fn notices(&self) -> &[Notice] {
+        &[]
+    }
+
+    fn open(self: Arc<Self>, _: &[usize], _: &EvalContext<'_>) -> Result<Box<dyn FileRows>, SqlError> {
+        Ok(Box::new(ResultReader { result: self, position: 0 }))
+    }
+}
+
+struct ResultReader {
+    result: Arc<BufferedResult>,
+    position: usize,
+}
+
+impl FileRows for ResultReader {
+    fn next(
+        &mut self,
+        _: &EvalContext<'_>,
+        check: &dyn Fn() -> Result<(), SqlError>,
+    ) -> Result<Option<Vec<Vec<Datum>>>, SqlError> {
+        check()?;
+        let rows = self.result.rows.batch_at(self.position)?;
+        self.position += rows.len();
+        Ok((!rows.is_empty()).then_some(rows))
     }
 }

@@ -6,9 +6,10 @@ use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
 use cairn_base::LogIndex;
-use cairn_sql_analytics::{Input, PreparedQuery, Rows};
+use cairn_sql_analytics::{Analytics, Input, PreparedQuery, Rows};
 use cairn_sql_binder::tree::{OutputColumn, Query, Statement};
 use cairn_sql_short::{RowSink, RowView};
+use cairn_sql_types::memory_quota::MemoryQuota;
 use cairn_sql_types::{Datum, SqlError};
 use cairn_txn::{ReadLog, ReadView};
 
@@ -171,7 +172,8 @@ pub(crate) async fn collect_external(
         }
     };
     let view = backend.statement.scratch.execution.as_ref().map(|execution| execution.view());
-    let running = start_planned(backend, &planned, view, prepared, params, deadline).await?;
+    let start = run_plan(planned, backend.memory_quota());
+    let running = start_on_pool(backend, start, view, prepared, params, deadline).await?;
     Ok(collect_rows(backend, running, deadline).await?.rows.into())
 }
 
@@ -211,7 +213,8 @@ pub async fn start_query(
             }
         }
     };
-    start_planned(backend, &planned, backend.statement.scratch.view, prepared, params, deadline).await
+    let start = run_plan(planned, backend.memory_quota());
+    start_on_pool(backend, start, None, prepared, params, deadline).await
 }
 
 /// Runs a query that the analytics executor has refused on the short executor, and plans a query over its rows.
@@ -234,9 +237,16 @@ async fn plan_over_short_rows(
     Ok(backend.interruptible(deadline, planning).await??)
 }
 
-async fn start_planned(
+fn run_plan(planned: Arc<PreparedQuery>, quota: MemoryQuota) -> impl FnOnce(&Analytics, Input) -> Rows {
+    move |analytics, input| analytics.run_with_quota(&planned, input, Some(quota))
+}
+
+/// Calls `start` with a snapshot of the statement's tables, once the engines have applied it. `view` defaults to that of
+/// the running statement.
+#[doc(hidden)]
+pub async fn start_on_pool(
     backend: &mut Backend,
-    planned: &Arc<PreparedQuery>,
+    start: impl FnOnce(&Analytics, Input) -> Rows,
     view: Option<ReadView>,
     prepared: &Prepared,
     params: &[Datum],
@@ -245,6 +255,7 @@ async fn start_planned(
     if prepared.bound.as_ref().is_some_and(|bound| bound.flags.clusters) {
         Box::pin(activity::fetch_replica_set_status(backend, deadline)).await?;
     }
+    let view = view.or(backend.statement.scratch.view);
     Box::pin(timestamps::await_parts_on_tables(backend, prepared, view, deadline)).await?;
     activity::take_activity_snapshot(backend, prepared);
     let (core, catalog) = (backend.core.clone(), backend.catalog());
@@ -294,7 +305,7 @@ async fn start_planned(
         measured: prepared.measured.clone(),
         cancel,
     };
-    let rows = core.analytics.run_with_quota(planned, input, Some(backend.memory_quota()));
+    let rows = start(&core.analytics, input);
     Ok(RunningQuery { rows, reads, set_config, _awaited: awaited })
 }
 
