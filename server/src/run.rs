@@ -13,7 +13,7 @@ use crate::embedded::node_error;
 use crate::listener::{self, Listeners};
 use crate::memory_dump::{DumpOptions, MemoryDump};
 use crate::plugins::{self, LinkedPlugin, StartProtocol};
-use crate::{client_port, engines, http, process, redis, signals, trace, users};
+use crate::{client_port, cql, engines, http, process, redis, signals, trace, users};
 
 /// The key whose absence leaves the history retention to the data directory.
 pub(crate) const HISTORY_KEY: &str = "instance.history.seconds";
@@ -40,7 +40,7 @@ pub(crate) fn check_setting(name: &str, value: &str) -> Result<(), String> {
 pub(crate) fn run(mut options: Options, dump: DumpOptions, linked: &[LinkedPlugin]) -> Result<(), BoxError> {
     let config = options.config.clone();
     dump.check(config.memory)?;
-    let (mut packages, mut protocols) = (Vec::new(), vec![redis::start as StartProtocol]);
+    let (mut packages, mut protocols) = (Vec::new(), vec![redis::start as StartProtocol, cql::start]);
     for plugin in linked {
         match *plugin {
             LinkedPlugin::Package(package) => packages.push(package.package().map(|_| package)?),

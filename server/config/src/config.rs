@@ -536,8 +536,11 @@ impl Config {
                 "instance.pg.auth is scram-sha-256, but instance.pg.password is not set".to_owned(),
             ));
         }
-        for (key, address) in [("instance.http_listen", self.http_listen), ("instance.redis.listen", self.redis_listen)]
-        {
+        for (key, address) in [
+            ("instance.http_listen", self.http_listen),
+            ("instance.redis.listen", self.redis_listen),
+            ("instance.cql.listen", self.cql_listen()),
+        ] {
             if self.pg_auth == AuthMethod::Trust && address.is_some_and(|address| !address.ip().is_loopback()) {
                 return Err(ConfigError::Conflict(format!(
                     "{key} must be a loopback address while instance.pg.auth is trust: set instance.pg.auth to \

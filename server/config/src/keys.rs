@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::config::{AuthMethod, Config, Durability, LogDevice, PeerTls, Priority, TlsFiles, TraceFormat, Validation};
 use crate::ldap::LdapServer;
 use crate::size::parse_bytes;
-use crate::{compat, failure_domain};
+use crate::{compat, cql, failure_domain};
 
 /// The greatest replication factor.
 pub const REPLICATION_FACTOR_MAX: u32 = 9;
@@ -357,6 +357,27 @@ pub(crate) const KEYS: &[Key] = &[
         "postgres",
         "The database that stores the keys of Redis clients.",
         |config, text| name(text).map(|name| config.redis_database = name),
+    ),
+    key("instance.cql.listen", "CAIRN_CQL_LISTEN", "", "Address for CQL clients. Empty: none.", |config, text| {
+        optional_address(text).map(|address| config.set_cql_setting(cql::LISTEN, address))
+    }),
+    key(
+        "instance.cql.advertise",
+        "CAIRN_CQL_ADVERTISE",
+        "",
+        "The IP address and port at which CQL drivers reach this instance. Empty: those of the listener.",
+        |config, text| optional_address(text).map(|address| config.set_cql_setting(cql::ADVERTISE, address)),
+    ),
+    key(
+        "instance.cql.database",
+        "CAIRN_CQL_DATABASE",
+        cql::DEFAULT_DATABASE,
+        "The database whose schemas are the keyspaces of CQL clients.",
+        |config, text| {
+            let database = Some(name(text)?).filter(|name| name != cql::DEFAULT_DATABASE);
+            config.set_cql_setting(cql::DATABASE, database);
+            Ok(())
+        },
     ),
     key(
         "instance.plugins.memory",

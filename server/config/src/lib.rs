@@ -24,6 +24,7 @@
 
 mod compat;
 mod config;
+mod cql;
 mod failure_domain;
 mod keys;
 mod ldap;

@@ -1,0 +1,178 @@
+//! Cells and their expiry.
+//!
+//! Each cell, and each element of a multi-cell column, has its own deadline. `INSERT` also writes a *row marker* with a
+//! deadline. A row exists while its marker or any cell does.
+
+use std::collections::BTreeMap;
+
+use cairn_sql_types::Datum;
+use serde::{Deserialize, Serialize};
+
+use super::convert;
+use crate::schema::Column;
+use crate::{Error, Result, Type, Value};
+
+/// Milliseconds since 1970.
+pub(crate) type Deadline = i64;
+pub(crate) const NEVER: Deadline = i64::MAX;
+/// The stored deadlines of a row that has no marker and no TTL.
+pub(super) const WITHOUT_MARKER: &str = "{}";
+
+#[derive(Clone, Default)]
+pub(crate) struct Cell {
+    pub(crate) value: Value,
+    /// The deadline of each element. The last one also applies to further elements, and none means [`NEVER`].
+    deadlines: Vec<Deadline>,
+}
+
+/// A part of a cell that expires by itself.
+pub(crate) struct Element {
+    /// The key of a map's entry, the member of a set, or the position of a field. Otherwise null.
+    pub(crate) key: Value,
+    /// Null marks the element as deleted.
+    pub(crate) value: Value,
+    pub(crate) deadline: Deadline,
+}
+
+impl From<Value> for Cell {
+    fn from(value: Value) -> Self {
+        Self { value, deadlines: Vec::new() }
+    }
+}
+
+impl Cell {
+    pub(crate) fn new(value: Value, deadline: Deadline) -> Self {
+        Self { value, deadlines: if deadline == NEVER { Vec::new() } else { vec![deadline] } }
+    }
+
+    fn deadlines(&self) -> &[Deadline] {
+        if self.deadlines.is_empty() { &[NEVER] } else { &self.deadlines }
+    }
+
+    /// Returns the remaining seconds of a single cell, or null.
+    pub(crate) fn ttl(&self, now: i64) -> Value {
+        match self.deadlines()[0] {
+            deadline if deadline == NEVER || self.value.is_null() => Value::Null,
+            deadline => Value::Int((deadline - now + 999) / 1000),
+        }
+    }
+
+    pub(crate) fn into_elements(self, column: &Column) -> Vec<Element> {
+        let pairs = match (self.value, &column.ty) {
+            (value, _) if !column.is_multi_cell => vec![(Value::Null, value)],
+            (Value::Map(entries), _) => entries,
+            (value, Type::Set(_)) => value.into_items().into_iter().map(|item| (item, Value::Bool(true))).collect(),
+            (value, Type::List(_)) => value.into_items().into_iter().map(|item| (Value::Null, item)).collect(),
+            (value, _) => (0..).map(Value::Int).zip(value.into_items()).collect(),
+        };
+        let last = self.deadlines.last().copied().unwrap_or(NEVER);
+        let deadlines = self.deadlines.into_iter().chain(std::iter::repeat(last));
+        let present = pairs.into_iter().filter(|pair| pair.1.is_present());
+        present.zip(deadlines).map(|((key, value), deadline)| Element { key, value, deadline }).collect()
+    }
+
+    /// Builds a cell, which is null without elements. Except in a list, the last element with a key replaces the others.
+    pub(crate) fn from_elements(mut elements: Vec<Element>, column: &Column) -> Self {
+        if !(column.is_multi_cell && matches!(column.ty, Type::List(_))) {
+            elements.reverse();
+            elements.sort_by(|a, b| a.key.cmp(&b.key));
+            elements.dedup_by(|a, b| a.key == b.key);
+        }
+        elements.retain(|element| element.value.is_present());
+        let Some(last) = elements.last().map(|element| element.deadline) else { return Self::default() };
+        let count = elements.iter().rposition(|element| element.deadline != last).map_or(1, |other| other + 2);
+        let deadlines = elements[..count].iter().map(|element| element.deadline).collect();
+        let value = match &column.ty {
+            _ if !column.is_multi_cell => elements.remove(0).value,
+            Type::Map(..) => Value::Map(elements.into_iter().map(|element| (element.key, element.value)).collect()),
+            Type::Set(_) => Value::Items(elements.into_iter().map(|element| element.key).collect()),
+            Type::List(_) => Value::Items(elements.into_iter().map(|element| element.value).collect()),
+            ty => {
+                let mut fields = vec![Value::Null; ty.fields().len()];
+                for element in elements {
+                    fields[element.key.as_int().unwrap_or(0) as usize] = element.value;
+                }
+                Value::Items(fields)
+            }
+        };
+        Self { value, deadlines }
+    }
+}
+
+/// Replaces the value of a multi-cell column with null if it has no elements.
+pub(crate) fn null_if_empty(value: Value, column: &Column) -> Value {
+    let has_elements = || !value.entries().is_empty() || value.items().iter().any(Value::is_present);
+    if column.is_multi_cell && !has_elements() { Value::Null } else { value }
+}
+
+/// The contents of a stored row, without its key.
+pub(crate) struct Row {
+    pub(crate) marker: Option<Deadline>,
+    pub(crate) cells: Vec<Cell>,
+}
+
+/// The deadlines of a row that has no marker, or whose parts expire at different times.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct StoredDeadlines {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    marker: Option<Deadline>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    cells: BTreeMap<String, Vec<Deadline>>,
+}
+
+pub(super) fn deadline_datum(deadline: Deadline) -> Datum {
+    if deadline == NEVER { Datum::Null } else { convert::timestamp(deadline) }
+}
+
+impl Row {
+    pub(crate) fn absent(columns: usize) -> Self {
+        Self { marker: None, cells: vec![Cell::default(); columns] }
+    }
+
+    pub(crate) fn exists(&self) -> bool {
+        self.marker.is_some() || self.cells.iter().any(|cell| cell.value.is_present())
+    }
+
+    /// Decodes the values of `columns` and the expiry columns that may follow them, and removes what has expired.
+    pub(super) fn decode(datums: &[Datum], columns: &[Column], now: i64) -> Result<Self> {
+        let (shared, mut stored): (Deadline, StoredDeadlines) = match &datums[columns.len()..] {
+            [_, Datum::Text(json), ..] => (
+                NEVER,
+                serde_json::from_str(json).map_err(|error| Error::Invalid(format!("Invalid stored TTL: {error}")))?,
+            ),
+            rest => {
+                let shared =
+                    if let [Datum::Timestamptz(micros), ..] = rest { convert::to_millis(*micros) } else { NEVER };
+                (shared, StoredDeadlines { marker: Some(shared), cells: BTreeMap::new() })
+            }
+        };
+        let mut cells = Vec::with_capacity(columns.len());
+        for (datum, column) in datums.iter().zip(columns) {
+            let mut cell = Cell::new(convert::to_value(datum, &column.ty)?, shared);
+            cell.deadlines.extend(stored.cells.remove(&column.name).unwrap_or_default());
+            if cell.deadlines.iter().any(|deadline| *deadline <= now) {
+                let mut elements = cell.into_elements(column);
+                elements.retain(|element| element.deadline > now);
+                cell = Cell::from_elements(elements, column);
+            }
+            cells.push(cell);
+        }
+        Ok(Self { marker: stored.marker.filter(|deadline| *deadline > now), cells })
+    }
+
+    /// Returns the values of the three expiry columns.
+    pub(super) fn expiry(&self, columns: &[Column]) -> [Datum; 3] {
+        let present = || self.cells.iter().zip(columns).filter(|(cell, _)| cell.value.is_present());
+        let deadlines = || present().flat_map(|(cell, _)| cell.deadlines()).copied().chain(self.marker);
+        let (first, last) = (deadlines().min().unwrap_or(NEVER), deadlines().max().unwrap_or(NEVER));
+        if first == last && self.marker.is_some() {
+            return [deadline_datum(last), Datum::Null, Datum::Null];
+        }
+        let expiring = present().filter(|(cell, _)| cell.deadlines() != [NEVER]);
+        let cells = expiring.map(|(cell, column)| (column.name.clone(), cell.deadlines.clone())).collect();
+        let json =
+            serde_json::to_string(&StoredDeadlines { marker: self.marker, cells }).expect("the keys are strings");
+        [deadline_datum(last), Datum::text(json), deadline_datum(if first < last { first } else { NEVER })]
+    }
+}

@@ -1,0 +1,186 @@
+//! The statements that change a store.
+
+use cairn_sql_access::{Session, Statement};
+use cairn_sql_types::Datum;
+
+use super::row::{Deadline, Row, WITHOUT_MARKER, deadline_datum};
+use super::{Bound, DEADLINES, EXPIRES, Field, PURGE_AT, Store, cached, convert, field_list};
+use crate::schema::Column;
+use crate::sql::{Conditions, Parameters, comma_list};
+use crate::{Result, Value, now_millis};
+
+/// The statements whose parameters are the primary key.
+pub(super) struct KeyStatements {
+    pub(super) get: Statement,
+    lock: Statement,
+    delete: Statement,
+}
+
+/// The form of a write that assigns constants to columns.
+#[derive(PartialEq, Eq, Hash)]
+pub(crate) struct Upsert {
+    /// Distinct positions in the store's columns.
+    pub(crate) columns: Vec<usize>,
+    pub(crate) has_marker: bool,
+    /// Requires a marker.
+    pub(crate) has_ttl: bool,
+}
+
+fn to_datum(value: &Value, column: &Column) -> Result<Datum> {
+    convert::to_datum(value, &column.ty, column.sql_type)
+}
+
+impl Store {
+    pub(super) fn by_key(&self) -> &KeyStatements {
+        self.by_key.get_or_init(|| {
+            let mut conditions = Conditions::default();
+            self.restrict_prefix(&mut conditions, &vec![Datum::Null; self.key.len()]);
+            let statement = |start: &str, end: &str| {
+                Statement::new(format!("{start}{}{end}", conditions.clause()), &conditions.parameters.types)
+            };
+            KeyStatements {
+                get: statement(&self.select, ""),
+                lock: statement(&self.select, " FOR UPDATE"),
+                delete: statement(&format!("DELETE FROM {}", self.name), ""),
+            }
+        })
+    }
+
+    /// Returns the values of the identifying fields.
+    fn identify(&self, key: &[Value]) -> Result<Vec<Datum>> {
+        let mut datums = Vec::with_capacity(self.fields.len());
+        datums.resize(self.first_value, Datum::Null);
+        for (at, (part, value)) in self.key.iter().zip(key).enumerate() {
+            datums[part.value_field] = to_datum(value, &part.column)?;
+            if part.has_sort_key {
+                datums[at] = part.encode(value)?;
+            }
+        }
+        Ok(datums)
+    }
+
+    /// Writes without reading. Returns false, and has no effect, if the deadlines of an existing row would need merging.
+    pub(crate) async fn upsert(
+        &self,
+        session: &mut Session,
+        form: Upsert,
+        key: &[Value],
+        values: impl Iterator<Item = &Value>,
+        deadline: Deadline,
+    ) -> Result<bool> {
+        let mut datums = self.identify(key)?;
+        for (column, value) in form.columns.iter().zip(values) {
+            datums.push(to_datum(value, &self.columns[*column])?);
+        }
+        datums.extend(form.has_ttl.then(|| deadline_datum(deadline)));
+        let statement = cached(&self.upserts, form, |form| self.upsert_statement(form));
+        Ok(session.run(&statement, &datums).await?.count() > 0)
+    }
+
+    fn upsert_statement(&self, form: &Upsert) -> Statement {
+        let assigned = form.columns.iter().copied().chain(form.has_ttl.then_some(self.columns.len()));
+        let assigned: Vec<&Field> = assigned.map(|at| &self.fields[self.first_value + at]).collect();
+        let fields = || self.identifying_fields().iter().chain(assigned.iter().copied());
+        let mut parameters = Parameters::default();
+        let mut values = comma_list(fields().map(|field| parameters.add(field.ty, Datum::Null)));
+        let mut names = comma_list(fields().map(|field| &field.name));
+        let mut updates: Vec<String> = assigned.iter().map(|field| format!("{0} = excluded.{0}", field.name)).collect();
+        let mut condition = String::new();
+        if self.has_expiry {
+            if form.has_marker {
+                updates.push(format!("{DEADLINES} = NULL"));
+            } else {
+                names += &format!(", {DEADLINES}");
+                values += &format!(", '{WITHOUT_MARKER}'");
+            }
+            if form.has_marker && form.columns.len() == self.columns.len() {
+                updates.push(format!("{PURGE_AT} = NULL"));
+                updates.extend((!form.has_ttl).then(|| format!("{EXPIRES} = NULL")));
+            } else if form.has_ttl {
+                updates.clear();
+            } else {
+                condition = format!(" WHERE stored.{EXPIRES} IS NULL AND stored.{PURGE_AT} IS NULL");
+            }
+        }
+        let action =
+            if updates.is_empty() { "NOTHING".to_owned() } else { format!("UPDATE SET {}", comma_list(updates)) };
+        let (table, key) = (&self.name, field_list(self.key_fields()));
+        let sql = format!(
+            "INSERT INTO {table} AS stored ({names}) VALUES ({values}) ON CONFLICT ({key}) DO {action}{condition}"
+        );
+        Statement::new(sql, &parameters.types)
+    }
+
+    /// Locks a key, and returns its row if one is stored. All its cells may have expired.
+    pub(crate) async fn lock(&self, session: &mut Session, key: &[Datum]) -> Result<Option<Row>> {
+        session.run(&self.by_key().lock, key).await?.first().map(|datums| self.decode(datums, now_millis())).transpose()
+    }
+
+    /// Returns the fields to write after these columns have changed, with their values. With expiry that is all of them,
+    /// because expired cells must go together with their deadlines.
+    fn written(&self, row: &Row, changed: &[usize]) -> Result<Vec<(&Field, Datum)>> {
+        let (fields, expiry_fields) = self.fields[self.first_value..].split_at(self.columns.len());
+        let mut written = Vec::new();
+        for at in (0..fields.len()).filter(|at| self.has_expiry || changed.contains(at)) {
+            written.push((&fields[at], to_datum(&row.cells[at].value, &self.columns[at])?));
+        }
+        written.extend(expiry_fields.iter().zip(row.expiry(&self.columns)));
+        Ok(written)
+    }
+
+    /// Stores a row whose key [`Self::lock`] has not found.
+    pub(crate) async fn insert(
+        &self,
+        session: &mut Session,
+        key: &[Value],
+        row: &Row,
+        changed: &[usize],
+    ) -> Result<()> {
+        let (mut parameters, mut names, mut values) = (Parameters::default(), Vec::new(), Vec::new());
+        for (field, datum) in self.fields.iter().zip(self.identify(key)?).chain(self.written(row, changed)?) {
+            names.push(field.name.as_str());
+            values.push(parameters.add(field.ty, datum));
+        }
+        let sql = format!("INSERT INTO {} ({}) VALUES ({})", self.name, names.join(", "), values.join(", "));
+        self.run(session, sql, &parameters).await.map(drop)
+    }
+
+    /// Replaces a locked row, or deletes it if nothing is left of it.
+    pub(crate) async fn update(
+        &self,
+        session: &mut Session,
+        key: &[Datum],
+        row: &Row,
+        changed: &[usize],
+    ) -> Result<()> {
+        if !row.exists() {
+            return self.delete(session, key, &[]).await;
+        }
+        let mut conditions = Conditions::default();
+        for (field, datum) in self.written(row, changed)? {
+            conditions.compare(&field.name, "=", field.ty, datum);
+        }
+        let assignments = std::mem::take(&mut conditions.terms).join(", ");
+        if assignments.is_empty() {
+            return Ok(());
+        }
+        self.restrict_prefix(&mut conditions, key);
+        let sql = format!("UPDATE {} SET {assignments}{}", self.name, conditions.clause());
+        self.run(session, sql, &conditions.parameters).await.map(drop)
+    }
+
+    /// Deletes the rows with a key prefix and within bounds on the following columns.
+    pub(crate) async fn delete(&self, session: &mut Session, prefix: &[Datum], bounds: &[Bound]) -> Result<()> {
+        if prefix.len() == self.key.len() {
+            session.run(&self.by_key().delete, prefix).await?;
+            return Ok(());
+        }
+        let mut conditions = Conditions::default();
+        self.restrict_prefix(&mut conditions, prefix);
+        for bound in bounds {
+            conditions.terms.push(self.bound_condition(&mut conditions.parameters, prefix.len(), bound)?);
+        }
+        let sql = format!("DELETE FROM {}{}", self.name, conditions.clause());
+        self.run(session, sql, &conditions.parameters).await.map(drop)
+    }
+}

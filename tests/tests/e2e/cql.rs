@@ -1,0 +1,309 @@
+//! Cassandra's protocol. The scripts in `tests/cql` use real drivers; raw frames cover bad input and kills.
+
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use cairn_tests::server::free_port;
+use cairn_tests::{Cluster, Server, eventually, number, seed, tools};
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+
+use crate::certificates;
+use crate::fixture_objects::{SMALL_FILES, fixtures, pack, unpack};
+
+const STARTUP: u8 = 0x01;
+const QUERY: u8 = 0x07;
+const EXECUTE: u8 = 0x0A;
+const PROTOCOL_ERROR: i32 = 0x000A;
+const SYNTAX_ERROR: i32 = 0x2000;
+const INVALID: i32 = 0x2200;
+const UNPREPARED: i32 = 0x2500;
+const KEYSPACE: &str = "CREATE KEYSPACE k WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}";
+
+/// Starts a prepared server with a CQL listener.
+fn start(mut server: Server) -> (Server, SocketAddr) {
+    let address = SocketAddr::from(([127, 0, 0, 1], free_port()));
+    server.set_parameter("instance.cql.listen", &address.to_string());
+    server.restart().unwrap();
+    (server, address)
+}
+
+/// Starts three instances. They have the same port, because some drivers require that.
+fn start_cluster() -> (Cluster, [SocketAddr; 3]) {
+    let (mut cluster, port) = (Cluster::default(), free_port());
+    let addresses = [1u8, 2, 3].map(|host| SocketAddr::from(([127, 0, 0, host], port)));
+    for address in addresses {
+        let mut instance = cluster.another(3);
+        instance.set_parameter("instance.cql.listen", &address.to_string());
+        instance.set_parameter("cluster.election_timeout_ms", "3000");
+        cluster.admit(instance);
+    }
+    cluster.wait_until_healthy(3);
+    eventually(60, "all listeners are registered", || {
+        cluster.connect(0).query("select count(*) from cql$cluster.instances").is_ok_and(|answer| answer.text() == "3")
+    });
+    (cluster, addresses)
+}
+
+fn client(server: &Server, address: SocketAddr, mut command: Command) -> Command {
+    command.env("CQL_HOST", address.ip().to_string()).env("CQL_PORT", address.port().to_string());
+    server.client_command(command)
+}
+
+fn python(name: &str) -> Command {
+    let mut command = Command::new(tools::python());
+    command.arg("-B").arg(format!("cql/{name}.py")).env("PYTHONPATH", "drivers");
+    command
+}
+
+fn model() -> Command {
+    let mut command = python("model");
+    command.env("CAIRN_SEED", seed().to_string()).env("CAIRN_STATEMENTS", number("CAIRN_STATEMENTS", 600).to_string());
+    command
+}
+
+fn run(server: &Server, address: SocketAddr, command: Command) {
+    assert!(client(server, address, command).status().unwrap().success(), "{}", server.stderr());
+}
+
+#[test]
+fn statements_give_the_expected_answers() {
+    let (server, address) = start(Server::prepare(&[]));
+    run(&server, address, python("statements"));
+}
+
+#[test]
+fn random_statements_equal_a_model() {
+    let (server, address) = start(Server::prepare(&["instance.durability=none"]));
+    run(&server, address, model());
+}
+
+#[test]
+fn tables_are_distributed_over_a_tier() {
+    let (server, address) = start(Server::prepare(&["instance.cores=2", "instance.shard_per_core=on"]));
+    run(&server, address, model());
+    let placement = "select distinct tier, distributed_by from cairn_table where schemaname = 'model'";
+    assert_eq!(server.connect().ok(placement).text(), "cores,{p}");
+    run(&server, address, python("statements"));
+}
+
+#[test]
+fn cqlsh_and_the_mapper_work() {
+    let (server, address) = start(Server::prepare(&[]));
+    run(&server, address, python("tools"));
+}
+
+#[test]
+fn logins_use_tls_roles_and_privileges() {
+    let mut server = Server::prepare(&["instance.pg.auth=scram-sha-256", "instance.pg.password=secret"]);
+    let (directory, mut script) = (tempfile::tempdir().unwrap(), python("logins"));
+    certificates::self_signed(directory.path(), "server", "rsa:2048", "");
+    certificates::configure(&mut server, "pg", directory.path(), "server");
+    script.env("PGPASSWORD", "secret").env("CQL_CERTIFICATE", directory.path().join("server.pem"));
+    let (server, address) = start(server);
+    run(&server, address, script);
+}
+
+/// Kills the leader, which is the client's contact point, when the client prints a line, and then creates the file
+/// `KILLED`. The client goes on writing, and finally checks its acknowledged writes. Returns a surviving instance.
+fn survives_a_failover(cluster: &mut Cluster, addresses: [SocketAddr; 3], command: Command) -> usize {
+    let (leader, directory) = (cluster.leader(), tempfile::tempdir().unwrap());
+    let killed = directory.path().join("killed");
+    let mut command = client(&cluster.instances[leader], addresses[leader], command);
+    let mut child = command.env("KILLED", &killed).stdout(Stdio::piped()).spawn().unwrap();
+    BufReader::new(child.stdout.take().unwrap()).read_line(&mut String::new()).unwrap();
+    cluster.instances[leader].kill();
+    std::fs::write(killed, "").unwrap();
+    assert!(child.wait().unwrap().success(), "{command:?}");
+    (leader + 1) % 3
+}
+
+#[test]
+#[ignore = "run by `make cql`"]
+fn python_programs_survive_a_failover() {
+    let (mut cluster, addresses) = start_cluster();
+    let survivor = survives_a_failover(&mut cluster, addresses, python("failover"));
+    for script in ["statements", "tools"] {
+        run(&cluster.instances[survivor], addresses[survivor], python(script));
+    }
+}
+
+#[test]
+#[ignore = "run by `make cql`"]
+fn the_node_and_go_drivers_survive_a_failover() {
+    let (mut node, mut go) = (Command::new("node"), Command::new("go"));
+    node.arg(tools::tool("node/cassandra.js"));
+    go.args(["run", "cql/failover.go"]).env("GO111MODULE", "off").env("GOPATH", "/usr/share/gocode");
+    for command in [node, go] {
+        let (mut cluster, addresses) = start_cluster();
+        survives_a_failover(&mut cluster, addresses, command);
+    }
+}
+
+#[test]
+#[ignore = "run by `make cql`"]
+fn measure_the_cpu_time_of_an_insert() {
+    let ((server, address), mut script) = (start(Server::prepare(&[])), python("insert_cpu"));
+    script.env("SERVER_PID", server.pid().to_string());
+    run(&server, address, script);
+}
+
+pub(crate) fn write_fixture(name: &str) {
+    let ((mut server, address), mut script) = (start(Server::prepare(&SMALL_FILES)), python("fixture"));
+    script.arg("write");
+    run(&server, address, script);
+    server.kill();
+    pack(&server.data(), name);
+}
+
+#[test]
+fn tables_of_released_versions_open_and_survive_a_dump() {
+    for fixture in fixtures("cql-") {
+        let server = Server::prepare(&SMALL_FILES);
+        unpack(&fixture, &server.data());
+        let (server, address) = start(server);
+        run(&server, address, python("fixture"));
+        let dump = tempfile::NamedTempFile::new().unwrap();
+        assert!(server.client_program("pg_dump").arg("-f").arg(dump.path()).status().unwrap().success());
+        server.connect().ok("drop schema stored cascade");
+        let restored = server.psql(&["-v", "ON_ERROR_STOP=1", "-f", dump.path().to_str().unwrap()]);
+        assert!(restored.status.success(), "{restored:?}");
+        run(&server, address, python("fixture"));
+    }
+}
+
+fn with_length(bytes: &[u8]) -> Vec<u8> {
+    [&(bytes.len() as u32).to_be_bytes()[..], bytes].concat()
+}
+
+fn frame(stream: u8, opcode: u8, body: &[u8]) -> Vec<u8> {
+    [vec![4, 0, 0, stream, opcode], with_length(body)].concat()
+}
+
+/// Returns the body of a query. `options` starts with the flags.
+fn query(text: &str, options: &[u8]) -> Vec<u8> {
+    [with_length(text.as_bytes()), vec![0, 1], options.to_vec()].concat()
+}
+
+struct RawClient(TcpStream);
+
+impl RawClient {
+    fn open(address: SocketAddr) -> Self {
+        let socket = TcpStream::connect(address).unwrap();
+        socket.set_read_timeout(Some(Duration::from_secs(120))).unwrap();
+        Self(socket)
+    }
+
+    fn log_in(address: SocketAddr) -> Self {
+        let mut client = Self::open(address);
+        let options = b"\0\x02\0\x0bCQL_VERSION\0\x053.0.0\0\x0bCOMPRESSION\0\x03lz4";
+        assert_eq!(client.exchange(&frame(0, STARTUP, options)), None);
+        client
+    }
+
+    /// Returns the stream of the next response, and its error code if it has one.
+    fn receive(&mut self) -> io::Result<(u8, Option<i32>)> {
+        let mut header = [0u8; 9];
+        self.0.read_exact(&mut header)?;
+        let mut body = vec![0u8; u32::from_be_bytes(header[5..].try_into().unwrap()) as usize];
+        self.0.read_exact(&mut body)?;
+        Ok((header[3], (header[4] == 0).then(|| i32::from_be_bytes(body[..4].try_into().unwrap()))))
+    }
+
+    fn exchange(&mut self, bytes: &[u8]) -> Option<i32> {
+        self.0.write_all(bytes).unwrap();
+        self.receive().unwrap().1
+    }
+
+    fn ok(&mut self, text: &str) {
+        assert_eq!(self.exchange(&frame(0, QUERY, &query(text, &[0]))), None, "{text}");
+    }
+}
+
+#[test]
+fn bad_input_gets_an_error_and_the_server_goes_on() {
+    let (_server, address) = start(Server::prepare(&[]));
+    let mut client = RawClient::log_in(address);
+    client.ok(KEYSPACE);
+    client.ok("CREATE TABLE k.t (k int PRIMARY KEY, l list<int>)");
+    let update = |list: &[u8]| query("UPDATE k.t SET l = ? WHERE k = 1", &[vec![1, 0, 1], with_length(list)].concat());
+    let valid = update(&[0, 0, 0, 1, 0, 0, 0, 4, 0, 0, 0, 7]);
+    let mut cases = vec![
+        (update(&[0x7F, 0xFF, 0xFF, 0xFF]), INVALID),
+        (update(&[0, 0, 0, 1, 0x7F, 0xFF, 0xFF, 0xFF]), INVALID),
+        (query("SELECT * FROM k.t WHERE k = ?", &[0]), INVALID),
+        (query("SELECT * FROM k.t", &[vec![8], with_length(&[1; 36])].concat()), PROTOCOL_ERROR),
+        (query("SELECT 'unterminated", &[0]), SYNTAX_ERROR),
+        (query(&format!("CREATE TYPE k.u (a {}", "list<".repeat(10_000)), &[0]), INVALID),
+    ];
+    let nested =
+        ["(", "[", "{", "f(", "- ", "1 + ", "a.", "(int) "].map(|level| format!("SELECT {}", level.repeat(10_000)));
+    cases.extend(nested.map(|text| (query(&text, &[0]), INVALID)));
+    cases.extend((0..valid.len()).map(|length| (valid[..length].to_vec(), PROTOCOL_ERROR)));
+    for (at, (body, code)) in cases.into_iter().enumerate() {
+        assert_eq!(client.exchange(&frame(0, QUERY, &body)), Some(code), "case {at}");
+    }
+    assert_eq!(client.exchange(&frame(0, EXECUTE, &[0, 1, 9, 0, 1, 0])), Some(UNPREPARED));
+    assert_eq!(client.exchange(&frame(0, 0x55, &[])), Some(PROTOCOL_ERROR));
+    assert_eq!(RawClient::open(address).exchange(&frame(0, QUERY, &valid)), Some(PROTOCOL_ERROR));
+    // A length of 2 GiB, the same after decompression, and another version.
+    let fatal: [&[u8]; 3] = [
+        &[4, 0, 0, 0, QUERY, 0x80, 0, 0, 0],
+        &[4, 1, 0, 0, QUERY, 0, 0, 0, 4, 0x80, 0, 0, 0],
+        &[5, 0, 0, 0, QUERY, 0, 0, 0, 0],
+    ];
+    for bytes in fatal {
+        let mut other = RawClient::log_in(address);
+        assert_eq!(other.exchange(bytes), Some(PROTOCOL_ERROR));
+        assert_eq!(other.receive().unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
+    }
+    RawClient::log_in(address).0.write_all(&frame(0, QUERY, &valid)[..20]).unwrap();
+    assert_eq!(client.exchange(&frame(0, QUERY, &valid)), None);
+}
+
+#[test]
+fn a_blocked_write_delays_only_later_writes_to_its_partition() {
+    let (server, address) = start(Server::prepare(&[]));
+    let (mut client, mut sql) = (RawClient::log_in(address), server.connect());
+    client.ok(KEYSPACE);
+    client.ok("CREATE TABLE k.t (p int, c int, PRIMARY KEY (p, c))");
+    sql.ok("begin; insert into k.t values (1, 1)");
+    let texts = ["INSERT INTO k.t (p, c) VALUES (1, 1)", "INSERT INTO k.t (p, c) VALUES (1, 2)", "SELECT c FROM k.t"];
+    for (text, stream) in texts.into_iter().zip(0u8..) {
+        client.0.write_all(&frame(stream, QUERY, &query(text, &[0]))).unwrap();
+    }
+    assert_eq!(client.receive().unwrap(), (2, None));
+    sql.ok("rollback");
+    assert_eq!([client.receive().unwrap(), client.receive().unwrap()], [(0, None), (1, None)]);
+}
+
+#[test]
+fn kills_lose_no_acknowledged_write_and_split_no_batch() {
+    let ((mut server, address), mut random) = (start(Server::prepare(&SMALL_FILES)), StdRng::seed_from_u64(seed()));
+    RawClient::log_in(address).ok(KEYSPACE);
+    RawClient::log_in(address).ok("CREATE TABLE k.t (p int, id int, PRIMARY KEY (p, id))");
+    let mut acknowledged = Vec::<String>::new();
+    for round in 0..number("CAIRN_KILLS", 3) {
+        let (mut client, id) = (RawClient::log_in(address), |stream: u8| 1000 * round + u64::from(stream));
+        for stream in 0..200u8 {
+            let insert = |p: u8| format!("INSERT INTO k.t (p, id) VALUES ({p}, {})", id(stream));
+            let text = if random.random() {
+                insert(0)
+            } else {
+                format!("BEGIN BATCH {} {} APPLY BATCH", insert(1), insert(2))
+            };
+            client.0.write_all(&frame(stream, QUERY, &query(&text, &[0]))).unwrap();
+        }
+        let mut replies: Vec<_> = (0..random.random_range(1..100)).map(|_| client.receive().unwrap()).collect();
+        server.kill();
+        replies.extend(std::iter::from_fn(|| client.receive().ok()));
+        assert!(replies.iter().all(|reply| reply.1.is_none()), "{replies:?}");
+        acknowledged.extend(replies.iter().map(|reply| id(reply.0).to_string()));
+        server.restart().unwrap();
+    }
+    let lost = format!("select unnest('{{{}}}'::int[]) except select id from k.t", acknowledged.join(","));
+    assert_eq!(server.connect().ok(&lost).text(), "");
+    assert_eq!(server.connect().ok("select id from k.t where p > 0 group by id having count(*) <> 2").text(), "");
+}
