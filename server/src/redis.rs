@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cairn_config::Config;
-use cairn_node::{BoxError, ClientAddress, Clients};
-use cairn_redis::{ByteStream, Connector, Options, Peer, Server};
+use cairn_node::{BoxError, Clients};
+use cairn_redis::{ByteStream, Options, Peer, Server};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -27,7 +27,7 @@ pub(crate) fn start(config: &Config, clients: &Clients) -> Result<ProtocolTask, 
     }
     tracing::info!(address = %listener.local_addr()?, tls = tls.is_some(), "listening for Redis clients");
     let options = Options { database: config.redis_database.clone(), superuser: config.pg_user.clone() };
-    let server = Server::new(options, LocalNode { clients: clients.clone(), has_tls: tls.is_some() });
+    let server = Server::on_node(options, clients.connector(), tls.is_some());
     let (background, slots) = (server.clone().run(), Arc::new(Semaphore::new(config.pg_connections_max)));
     let accept = accept_tcp(listener, move |stream: TcpStream| {
         let (server, tls, slot) = (server.clone(), tls.clone(), slots.clone().try_acquire_owned());
@@ -48,20 +48,4 @@ pub(crate) fn start(config: &Config, clients: &Clients) -> Result<ProtocolTask, 
     Ok(Box::pin(async {
         tokio::join!(background, accept);
     }))
-}
-
-struct LocalNode {
-    clients: Clients,
-    has_tls: bool,
-}
-
-impl Connector for LocalNode {
-    fn connect(&self, Peer { client, server }: Peer) -> Box<dyn ByteStream> {
-        let is_private = self.has_tls || client.ip().to_canonical().is_loopback();
-        Box::new(self.clients.open_pipe(ClientAddress { client: Some(client), server: Some(server), is_private }))
-    }
-
-    fn connect_admin(&self) -> Box<dyn ByteStream> {
-        Box::new(self.clients.open_admin_pipe())
-    }
 }

@@ -1,45 +1,153 @@
-//! `measure-redis`: `redis-benchmark` against Cairn, and against Redis with `appendfsync always`.
+//! `measure-redis`: the CPU time and memory of Cairn and of Redis with `appendfsync always`, under `redis-benchmark`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use clap::Args;
 
-use super::field;
 use crate::error::{BenchError, output};
-use crate::server::{Launch, Persistence, Redis, free_address};
-use crate::stats::{median, ratios};
+use crate::process::{resident_memory_bytes, thread_cpu, thread_cpu_since};
+use crate::server::{Launch, Persistence, Redis, SqlServer, free_address};
 
-const ROUNDS: usize = 5;
-/// The command, the number of connections and the number of requests.
-const CASES: [(&str, u32, u32); 5] =
-    [("set", 50, 50_000), ("set", 1, 3000), ("get", 50, 100_000), ("get", 1, 20_000), ("lpush", 50, 20_000)];
+const TESTS: &str = "ping_mbulk set get incr lpush rpush lpop rpop sadd hset spop zadd zpopmin mset";
+const RANGES: [u32; 2] = [100, 600];
+/// Each command adds one key or member.
+const SHAPES: [(&str, &str); 5] = [
+    ("string", "set key:__rand_int__ __rand_int__:__rand_int__"),
+    ("hash of five fields", "hset key:__rand_int__ name __rand_int__ city Lisbon age 41 plan basic visits 7"),
+    ("list element", "rpush list job:__rand_int__"),
+    ("set member", "sadd set user:__rand_int__"),
+    ("sorted set member", "zadd zset __rand_int__ user:__rand_int__"),
+];
 
 /// Options of `measure-redis`.
 #[derive(Debug, Args)]
 pub struct Options {
     /// The server binary.
     cairn: PathBuf,
+    /// Runs only one part.
+    #[arg(long, value_parser = ["cpu", "ranks", "memory"])]
+    only: Option<String>,
 }
 
-pub(super) fn measure(options: &Options, directory: &Path) -> Result<(), BenchError> {
-    let (address, redis) = (free_address()?, Redis::start(directory, Persistence::Log)?);
-    let _cairn = Launch::new(&options.cairn, directory)?.args(&["--redis-listen", &address]).start()?;
-    for case @ (command, connections, _) in CASES {
-        let (mut ours, mut theirs) = (Vec::new(), Vec::new());
-        for _ in 0..ROUNDS {
-            ours.push(rate(&address, case)?);
-            theirs.push(rate(&format!("127.0.0.1:{}", redis.port()), case)?);
+struct Target {
+    address: String,
+    process: u32,
+}
+
+impl Target {
+    fn run(&self, program: &str, arguments: &str) -> Result<(), BenchError> {
+        let url = format!("redis://{}", self.address);
+        output(Command::new(program).args(["-u", url.as_str()]).args(arguments.split(' '))).map(drop)
+    }
+
+    /// Returns the server's CPU time for each request, in microseconds.
+    fn cpu(&self, requests: u32, arguments: &str) -> Result<f64, BenchError> {
+        let before = thread_cpu(self.process);
+        self.run("redis-benchmark", &format!("-q -n {requests} {arguments}"))?;
+        Ok(thread_cpu_since(self.process, &before).iter().sum::<Duration>().as_secs_f64() * 1e6 / f64::from(requests))
+    }
+
+    /// Returns the growth of the server's resident memory, in bytes.
+    fn growth(&self, requests: u32, arguments: &str) -> Result<f64, BenchError> {
+        let resident = || resident_memory_bytes(self.process).unwrap_or(0) as f64;
+        let before = resident();
+        self.cpu(requests, &format!("-r 2000000000 -P 16 {arguments}"))?;
+        std::thread::sleep(Duration::from_secs(1));
+        Ok(resident() - before)
+    }
+}
+
+/// Runs `work` on a new Cairn and a new Redis.
+fn with_servers(
+    options: &Options,
+    directory: &Path,
+    work: impl FnOnce(&[Target; 2]) -> Result<(), BenchError>,
+) -> Result<(), BenchError> {
+    let address = free_address()?;
+    // Polling would count idle time as CPU time.
+    let arguments = ["--redis-listen", address.as_str(), "-c", "instance.pg.busy_poll=0"];
+    let cairn = Launch::new(&options.cairn, directory)?.args(&arguments).start()?;
+    let redis = Redis::start(directory, Persistence::Log)?;
+    let targets = [
+        Target { address, process: cairn.process() },
+        Target { address: format!("127.0.0.1:{}", redis.port()), process: redis.process() },
+    ];
+    targets.iter().try_for_each(|target| target.cpu(10_000, "-P 16 -t set").map(drop))?;
+    work(&targets)
+}
+
+/// Prints a figure of both servers, and returns its ratio.
+fn compare(
+    [cairn, redis]: &[Target; 2],
+    label: &str,
+    figure: impl Fn(&Target) -> Result<f64, BenchError>,
+) -> Result<f64, BenchError> {
+    let (ours, theirs) = (figure(cairn)?, figure(redis)?);
+    println!("{label}: Cairn {ours:.1}, Redis {theirs:.1}, ratio {:.2}", ours / theirs);
+    Ok(ours / theirs)
+}
+
+fn measure_cpu(targets: &[Target; 2]) -> Result<(), BenchError> {
+    for (depth, requests) in [(1, 30_000), (16, 120_000)] {
+        let mut logarithms = Vec::new();
+        targets.iter().try_for_each(|target| target.cpu(1000, "rpush range xxx").map(drop))?;
+        let ranges = RANGES.map(|count| (format!("lrange range 0 {}", count - 1), requests / 5));
+        for (test, requests) in TESTS.split(' ').map(|test| (format!("-t {test}"), requests)).chain(ranges) {
+            let arguments = format!("-r 10000 -P {depth} {test}");
+            logarithms
+                .push(compare(targets, &format!("{arguments}, µs"), |target| target.cpu(requests, &arguments))?.ln());
         }
-        let (ratio, ours, theirs) = (median(&ratios(&ours, &theirs)), median(&ours), median(&theirs));
-        println!("{command}, {connections} connections: Cairn {ours:.0}/s, Redis {theirs:.0}/s, ratio {ratio:.2}");
+        println!("-P {depth}: geometric mean {:.2}", (logarithms.iter().sum::<f64>() / logarithms.len() as f64).exp());
     }
     Ok(())
 }
 
-fn rate(address: &str, (command, connections, requests): (&str, u32, u32)) -> Result<f64, BenchError> {
-    let arguments = format!("-u redis://{address} -t {command} -c {connections} -n {requests} -r 10000 --csv");
-    let text = output(Command::new("redis-benchmark").args(arguments.split(' ')))?;
-    let rate = text.lines().last().and_then(|line| field(&line.replace(['"', ','], " "), 1));
-    rate.ok_or(BenchError::Program { program: "redis-benchmark".to_owned(), output: text })
+fn measure_ranks(targets: &[Target; 2]) -> Result<(), BenchError> {
+    for members in [10_000, 100_000] {
+        for target in targets {
+            target.run("redis-cli", "flushall")?;
+            target.cpu(members, "-r 2000000000 -P 16 zadd z __rand_int__ __rand_int__")?;
+            target.cpu(members, "-P 16 rpush l element")?;
+            target.run("redis-cli", "zadd z 1000000000 middle")?;
+        }
+        let middle = members / 2;
+        let renames = "eval redis.call('rename','z','t');redis.call('rename','t','z') 0".to_owned();
+        for command in
+            ["zrank z middle".to_owned(), format!("zrange z {middle} {middle}"), format!("lindex l {middle}"), renames]
+        {
+            compare(targets, &format!("{members} members, {command}, µs"), |target| {
+                target.cpu(3000, &format!("-c 1 {command}"))
+            })?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn measure(options: &Options, directory: &Path) -> Result<(), BenchError> {
+    let wants = |part: &str| options.only.as_deref().is_none_or(|only| only == part);
+    if wants("cpu") {
+        with_servers(options, &directory.join("cpu"), measure_cpu)?;
+    }
+    if wants("ranks") {
+        with_servers(options, &directory.join("ranks"), measure_ranks)?;
+    }
+    if !wants("memory") {
+        return Ok(());
+    }
+    for (index, (shape, command)) in SHAPES.into_iter().enumerate() {
+        let count: u32 = if shape == "list element" { 2_000_000 } else { 400_000 };
+        with_servers(options, &directory.join(index.to_string()), |targets| {
+            compare(targets, &format!("{shape}, bytes"), |target| Ok(target.growth(count, command)? / f64::from(count)))
+                .map(drop)
+        })?;
+    }
+    with_servers(options, &directory.join("limit"), |targets| {
+        let growth = |target: &Target| -> Result<f64, BenchError> {
+            target.run("redis-cli", "config set maxmemory 20mb maxmemory-policy allkeys-lru")?;
+            Ok(target.growth(200_000, "-d 1000 -t set")? / 1e6)
+        };
+        compare(targets, "growth under maxmemory 20mb, MB", growth).map(drop)
+    })
 }

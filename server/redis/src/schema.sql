@@ -1,4 +1,4 @@
--- The tables of one Redis database. docs/formats/redis.md specifies them.
+-- The tables of a new Redis database. docs/formats/redis.md specifies them.
 -- The at sign stands for the name of the schema.
 CREATE SCHEMA @;
 
@@ -10,54 +10,29 @@ CREATE TABLE @.keys (
     count bigint NOT NULL DEFAULT 0 CHECK (count >= 0),
     value bytea NOT NULL DEFAULT '',
     head bigint NOT NULL DEFAULT 0,
-    tail bigint NOT NULL DEFAULT 0
+    tail bigint NOT NULL DEFAULT 0,
+    packed bytea,
+    overflow bytea,
+    edited boolean
 );
 CREATE INDEX ON @.keys (expires_at) WHERE expires_at IS NOT NULL;
 
-CREATE TABLE @.hash (
-    key bytea REFERENCES @.keys ON DELETE CASCADE,
-    field bytea,
-    long_field bytea,
-    value bytea NOT NULL,
-    PRIMARY KEY (key, field)
-);
-
-CREATE TABLE @.list (
-    key bytea REFERENCES @.keys ON DELETE CASCADE,
-    position bigint,
-    value bytea NOT NULL,
-    PRIMARY KEY (key, position)
-);
-
-CREATE TABLE @.set (
-    key bytea REFERENCES @.keys ON DELETE CASCADE,
-    member bytea,
-    long_member bytea,
-    shuffle float8 NOT NULL DEFAULT random(),
-    PRIMARY KEY (key, member)
-);
-CREATE INDEX ON @.set (key, shuffle);
-
-CREATE TABLE @.zset (
-    key bytea REFERENCES @.keys ON DELETE CASCADE,
-    member bytea,
-    long_member bytea,
-    score float8 NOT NULL,
-    PRIMARY KEY (key, member)
-);
-CREATE INDEX ON @.zset (key, score, member);
-
-CREATE TABLE @.stream (
-    key bytea REFERENCES @.keys ON DELETE CASCADE,
-    id bytea,
-    fields bytea[] NOT NULL,
-    PRIMARY KEY (key, id)
+-- The members that SQL has written since their key was last packed. A removed member has no value.
+CREATE TABLE @.edits (
+    key bytea,
+    indexed bytea,
+    name bytea NOT NULL,
+    value bytea,
+    score float8,
+    growth int NOT NULL,
+    PRIMARY KEY (key, indexed)
 );
 
 CREATE TABLE @.stream_group (
-    key bytea REFERENCES @.keys ON DELETE CASCADE,
+    key bytea,
     group_name bytea,
     last_id bytea NOT NULL,
+    entries_read bigint,
     PRIMARY KEY (key, group_name)
 );
 

@@ -1,13 +1,16 @@
 //! Commands for keys of any type, and for whole databases.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 
-use crate::args::Args;
+use crate::args::{Args, integer};
 use crate::error::{Result, SYNTAX, ensure, fail};
-use crate::keyspace::{Entry, Keyspace};
+use crate::keyspace::Keyspace;
 use crate::reply::{OK, Reply};
-use crate::schema::{self, DATABASES, MEMBER_TABLES};
+use crate::schema::DATABASES;
 use crate::sql::Time;
+use crate::{store, tracking};
 
 const SAME_OBJECT: &str = "source and destination objects are the same";
 
@@ -27,21 +30,25 @@ pub(super) async fn del(db: &mut Keyspace, args: Args<'_>) -> Result<Reply> {
 pub(super) async fn exists(db: &mut Keyspace, args: Args<'_>) -> Result<Reply> {
     let mut found = 0;
     for key in args.rest {
-        found += i64::from(db.find_any(key).await?.is_some());
+        if args.command == "touch" {
+            db.touch(key)?;
+        }
+        found += i64::from(db.peek(key).await?.is_some());
+        db.trim_cache().await?;
     }
     Ok(found.into())
 }
 
 pub(super) async fn type_name(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply> {
-    Ok(Reply::status(db.find_any(args.next()?).await?.map_or("none", |entry| entry.kind.name())))
+    Ok(Reply::status(db.peek(args.next()?).await?.map_or("none", |entry| entry.kind.name())))
 }
 
 pub(super) async fn rename(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply> {
     let (key, target, replaces) = (args.next()?, args.next()?, args.command == "rename");
     let Some(source) = db.find_any(key).await? else { return fail("no such key") };
-    let is_renamed = key != target && duplicate(db, source, (db.sql.database, target), replaces).await?;
+    let is_renamed = key != target && vacate(db, (db.sql.database, target), replaces).await?;
     if is_renamed {
-        db.delete(key);
+        store::transfer(db, source, (db.sql.database, target), true).await?;
         db.event('g', "rename_from", key);
         db.event('g', "rename_to", target);
     }
@@ -59,8 +66,9 @@ pub(super) async fn copy(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply>
     }
     ensure((db.sql.database, key) != (database, target), SAME_OBJECT)?;
     let Some(source) = db.find_any(key).await? else { return Ok(false.into()) };
-    let is_copied = duplicate(db, source, (database, target), replaces).await?;
+    let is_copied = vacate(db, (database, target), replaces).await?;
     if is_copied {
+        store::transfer(db, source, (database, target), false).await?;
         event_in(db, database, "copy_to", target);
     }
     Ok(is_copied.into())
@@ -70,9 +78,9 @@ pub(super) async fn move_key(db: &mut Keyspace, mut args: Args<'_>) -> Result<Re
     let (key, database) = (args.next()?, database_number(&mut args)?);
     ensure(database != db.sql.database, SAME_OBJECT)?;
     let Some(source) = db.find_any(key).await? else { return Ok(false.into()) };
-    let is_moved = duplicate(db, source, (database, key), false).await?;
+    let is_moved = vacate(db, (database, key), false).await?;
     if is_moved {
-        db.delete(key);
+        store::transfer(db, source, (database, key), true).await?;
         db.event('g', "move_from", key);
         event_in(db, database, "move_to", key);
     }
@@ -85,23 +93,52 @@ fn event_in(db: &mut Keyspace, database: u8, event: &str, key: &[u8]) {
     db.sql.database = selected;
 }
 
-/// Copies a key with its members and its expiry. Returns false if the target exists and may not be replaced.
-async fn duplicate(db: &mut Keyspace, source: Entry, (database, target): (u8, &Bytes), replaces: bool) -> Result<bool> {
-    let selected = db.sql.database;
-    db.touch(target)?;
-    db.select(database)?;
-    let is_allowed = db.find_any(target).await?.is_none() || replaces;
+/// Makes room for a new key. Returns false if it exists and may not be replaced.
+async fn vacate(db: &mut Keyspace, (database, key): (u8, &Bytes), replaces: bool) -> Result<bool> {
+    db.touch(key)?;
+    db.require_database(database)?;
+    let selected = std::mem::replace(&mut db.sql.database, database);
+    let is_allowed = db.find_any(key).await?.is_none() || replaces;
     if is_allowed {
-        db.delete(target);
-        db.create(Entry { key: target.clone(), ..source.clone() });
-        for (table, _, columns) in MEMBER_TABLES.iter().filter(|(_, kind, _)| *kind == source.kind) {
-            let schema = schema::name(selected);
-            let sql = format!("INSERT INTO @.{table} SELECT $2, {columns} FROM {schema}.{table} WHERE key = $1");
-            db.sql.queue(&sql, &[&source.key, target]);
-        }
+        db.delete(key);
     }
     db.sql.database = selected;
     Ok(is_allowed)
+}
+
+/// Exchanges the keys one by one, because SQL objects refer to the schemas by name.
+pub(super) async fn swapdb(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply> {
+    for (word, which) in args.rest.iter().zip(["first", "second"]) {
+        ensure(integer(word).is_ok(), &format!("invalid {which} DB index"))?;
+    }
+    let (first, second) = (database_number(&mut args)?, database_number(&mut args)?);
+    let (selected, mut keys) = (db.sql.database, BTreeSet::new());
+    for database in [first, second] {
+        db.sql.database = database;
+        if first != second && can_query(db).await? {
+            keys.extend(db.sql.query("SELECT key FROM @.keys", &[]).await?.iter().map(|row| row.bytes(0)));
+        }
+    }
+    let spare = (first, &Bytes::copy_from_slice(&rand::random::<[u8; 32]>()));
+    for key in &keys {
+        for (from, to) in [((first, key), spare), ((second, key), (first, key)), (spare, (second, key))] {
+            db.sql.database = from.0;
+            if let Some(source) = db.peek(from.1).await? {
+                vacate(db, to, true).await?;
+                store::transfer(db, source, to, true).await?;
+            }
+        }
+        db.trim_cache().await?;
+    }
+    db.sql.database = selected;
+    Ok(OK)
+}
+
+/// Prepares a query of the table `keys`. Returns false if the selected database has no schema.
+pub(super) async fn can_query(db: &mut Keyspace) -> Result<bool> {
+    db.write_changes().await?;
+    db.sql.send_queued().await?;
+    db.has_database(db.sql.database).await
 }
 
 fn database_number(args: &mut Args<'_>) -> Result<u8> {
@@ -112,10 +149,14 @@ fn database_number(args: &mut Args<'_>) -> Result<u8> {
 }
 
 pub(super) async fn select(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply> {
-    db.select(database_number(&mut args)?).map(|()| OK)
+    db.sql.database = database_number(&mut args)?;
+    Ok(OK)
 }
 
 async fn count_keys(db: &mut Keyspace) -> Result<i64> {
+    if !can_query(db).await? {
+        return Ok(0);
+    }
     db.sql.integer("SELECT count(*) FROM @.keys WHERE (expires_at < $1) IS NOT TRUE", &[&Time(db.now())]).await
 }
 
@@ -124,7 +165,8 @@ pub(super) async fn dbsize(db: &mut Keyspace, _: Args<'_>) -> Result<Reply> {
 }
 
 pub(super) async fn randomkey(db: &mut Keyspace, _: Args<'_>) -> Result<Reply> {
-    let offset = rand::random_range(0..count_keys(db).await?.max(1));
+    let count @ 1.. = count_keys(db).await? else { return Ok(Reply::Null) };
+    let offset: i64 = rand::random_range(0..count);
     let sql = "SELECT key FROM @.keys WHERE (expires_at < $1) IS NOT TRUE OFFSET $2 LIMIT 1";
     Ok(db.sql.first(sql, &[&Time(db.now()), &offset]).await?.map(|row| row.bytes(0)).into())
 }
@@ -133,11 +175,16 @@ pub(super) async fn flush(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply
     // Both modes are satisfied: the keys vanish at commit, and their memory is freed in the background.
     let _ = args.accept("ASYNC") || args.accept("SYNC");
     args.end()?;
-    let databases =
-        if args.command == "flushall" { schema::existing(&mut db.sql).await? } else { vec![db.sql.database] };
-    for schema in databases.into_iter().map(schema::name) {
-        let members = MEMBER_TABLES.map(|(table, ..)| format!("{schema}.{table}")).join(", ");
-        db.sql.queue(&format!("TRUNCATE {schema}.keys, {members}"), &[]);
+    let selected = db.sql.database;
+    for database in if args.command == "flushall" { 0..DATABASES } else { selected..selected + 1 } {
+        db.sql.database = database;
+        if can_query(db).await? {
+            db.sql.execute("SELECT @.flush() IS NULL", &[]).await?;
+            db.cache.clear();
+            db.server.waiters.group_keys(database).iter().for_each(|key| db.signal_ready(key));
+        }
     }
+    (db.sql.database, db.transaction.has_flushed) = (selected, true);
+    tracking::note_flush(db);
     Ok(OK)
 }

@@ -1,4 +1,4 @@
-//! Blocking commands. They hold no transaction while they wait, and run again when one of their keys may be ready.
+//! Blocking commands. They hold no transaction while they wait. `waiters` describes how they are served.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -7,37 +7,60 @@ use tokio::time::sleep;
 
 use super::Connection;
 use crate::commands::Call;
-use crate::error::{Blocked, Error, Result};
+use crate::error::{Blocked, Result};
+use crate::keyspace::Keyspace;
 use crate::reply::Reply;
+use crate::transaction::Wait;
+use crate::waiters::Waiter;
 
-/// A plain SQL write sends no notification, so a blocked command also runs at this interval.
+/// Some SQL writes send no notification, so a blocked command also runs at this interval.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Connection {
-    pub(super) async fn block(&mut self, mut call: Call, blocked: Blocked) -> Result<Reply> {
-        let server = self.server.clone();
-        let registration = server.waiters.register(self.client.database.get(), &blocked);
-        call.words.truncate(call.words.len() - blocked.stream_ids.len());
-        call.words.extend(blocked.stream_ids);
+    pub(super) async fn block(&mut self, call: Call, blocked: Blocked) -> Result<Reply> {
+        let (server, mut is_late) = (self.server.clone(), false);
         let mut timeout = pin!(sleep(blocked.timeout.unwrap_or(Duration::MAX)));
+        let registration = server.waiters.register(self.db()?, call, blocked);
+        let waiter = &*registration.waiter;
         loop {
-            // The first repetition finds what was committed before the registration.
-            match self.run_alone(&call).await {
-                Err(Error::Blocked(_)) => {}
-                result => return result,
+            while waiter.is_claimed.replace(true) {
+                match waiter.result.take() {
+                    Some(result) => return result,
+                    None => waiter.released.notified().await,
+                }
             }
+            // The first attempt finds what was committed before the registration.
+            let reply = if is_late { Some(Reply::NullArray) } else { attempt(self.db()?, waiter).await? };
+            if let Some(reply) = reply {
+                drop(registration);
+                return self.db()?.sql.confirm().await.map(|()| reply);
+            }
+            waiter.is_claimed.set(false);
+            waiter.tried.notify_waiters();
             let mut poll = pin!(sleep(POLL_INTERVAL));
-            loop {
+            is_late = loop {
                 self.socket.flush().await?;
                 tokio::select! {
                     biased;
                     // A client that has disconnected must not take an element.
                     woken = self.wait() => woken?,
-                    () = &mut timeout => return Ok(Reply::NullArray),
-                    () = registration.ready() => break,
-                    () = &mut poll => break,
+                    () = &mut timeout => break true,
+                    () = waiter.ready.notified() => break false,
+                    () = &mut poll => break false,
                 }
-            }
+            };
         }
     }
+}
+
+async fn attempt(db: &mut Keyspace, waiter: &Waiter) -> Result<Option<Reply>> {
+    let work = async |db: &mut Keyspace| {
+        for index in 0..waiter.blocked.keys.len() {
+            if let Some(reply) = waiter.attempt(db, index).await? {
+                return Ok(Some(reply));
+            }
+        }
+        Ok(None)
+    };
+    db.transact_unconfirmed(waiter.call.command.access(), Wait::ForAnyKey, work).await
 }

@@ -1,6 +1,8 @@
 //! `MULTI`, `EXEC` and `WATCH`.
 
-use std::collections::BTreeMap;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, HashMap};
+use std::rc::{Rc, Weak};
 
 use bytes::Bytes;
 
@@ -12,9 +14,40 @@ use crate::reply::{OK, Reply};
 use crate::request::REQUEST_BYTES_MAX;
 use crate::transaction::Access;
 
-/// The rows that `WATCH` has seen, by database and key. `EXEC` compares whole rows, because SQL may change a value
-/// without its version.
-pub(super) type Watched = BTreeMap<(u8, Bytes), Option<Entry>>;
+/// What `WATCH` has seen, by database and key.
+pub(super) type Watched = BTreeMap<(u8, Bytes), Seen>;
+
+pub(super) struct Seen {
+    entry: Option<Entry>,
+    was_created: Rc<Cell<bool>>,
+}
+
+/// The watched keys of an instance. A key that was created and deleted again leaves no row to compare.
+#[derive(Default)]
+pub(crate) struct Watches(RefCell<HashMap<(u8, Bytes), CreationFlag>>);
+
+type CreationFlag = Weak<Cell<bool>>;
+
+impl Watches {
+    fn add(&self, key: (u8, Bytes)) -> Rc<Cell<bool>> {
+        let mut flags = self.0.borrow_mut();
+        if flags.len() == flags.capacity() {
+            flags.retain(|_, flag| flag.strong_count() > 0);
+            let live = flags.len();
+            flags.reserve(live);
+        }
+        let flag = flags.get(&key).and_then(Weak::upgrade).unwrap_or_default();
+        flags.insert(key, Rc::downgrade(&flag));
+        flag
+    }
+
+    pub(crate) fn note_created(&self, keys: Vec<(u8, Bytes)>) {
+        let mut flags = self.0.borrow_mut();
+        if !flags.is_empty() {
+            keys.iter().filter_map(|key| flags.remove(key)?.upgrade()).for_each(|flag| flag.set(true));
+        }
+    }
+}
 
 #[derive(Default)]
 pub(super) struct Queue {
@@ -35,7 +68,7 @@ impl Queue {
     }
 }
 
-pub(super) async fn run_all(db: &mut Keyspace, calls: &[Call]) -> Result<Vec<Reply>> {
+async fn run_all(db: &mut Keyspace, calls: &[Call]) -> Result<Vec<Reply>> {
     let mut replies = Vec::with_capacity(calls.len());
     for call in calls {
         replies.push(call.run_nested(db).await?);
@@ -60,8 +93,10 @@ impl Connection {
     pub(super) async fn watch(&mut self, keys: &[Bytes]) -> Result<Reply> {
         ensure(self.queue.is_none(), "WATCH inside MULTI is not allowed")?;
         for key in keys {
-            let seen = self.db()?.transact(Access::Single, async |db| db.find_any(key).await).await?;
-            self.watched.entry((self.client.database.get(), key.clone())).or_insert(seen);
+            let name = (self.client.database.get(), Bytes::copy_from_slice(key));
+            let entry = self.db()?.transact(Access::Single, async |db| db.find_any(&name.1).await).await?;
+            let was_created = self.server.watches.add(name.clone());
+            self.watched.entry(name).or_insert(Seen { entry, was_created });
         }
         Ok(OK)
     }
@@ -78,12 +113,13 @@ impl Connection {
                 let selected = std::mem::replace(&mut db.sql.database, *database);
                 let current = db.find_any(key).await;
                 db.sql.database = selected;
-                if current? != *seen {
+                if current? != seen.entry || seen.was_created.get() {
                     return Ok(Reply::NullArray);
                 }
             }
             run_all(db, &queue.calls).await.map(Reply::Array)
         };
+        self.db()?.sql.inner.set_command("exec");
         self.db()?.transact(access, work).await
     }
 }

@@ -1,27 +1,19 @@
-//! An asynchronous SQL session. It prepares each statement once, and sends statements whose results are not needed
-//! together with the next query. In a statement, `@` stands for the schema of the selected Redis database.
+//! A session of `cairn-sql-access`, with statements that are named by their text. In a statement, `@` stands for the
+//! schema of the selected Redis database.
 //!
 //! The future of a query must be polled to its end, unless the session is dropped too.
 
 mod value;
 
-use std::collections::VecDeque;
-use std::io::{self, ErrorKind};
-use std::pin::{Pin, pin};
-use std::task::Poll;
+use std::io;
 
-use bytes::{Buf, BytesMut};
-use fallible_iterator::FallibleIterator;
-use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
-use postgres_protocol::message::backend::{ErrorResponseBody, Message, NotificationResponseBody};
-use postgres_protocol::message::frontend;
+use cairn_sql_access::{self as access, ClientAddress, Datum, Login, Mode, Notification, Rows, SqlError, Statement};
 use rustc_hash::FxHashMap;
-use tokio::io::{AsyncReadExt, AsyncWrite};
 
 pub(crate) use self::value::{Param, Row, Time};
 use crate::error::{Error, Result};
 use crate::quota::Quota;
-use crate::{ByteStream, schema};
+use crate::{Connector, Peer, schema};
 
 /// These override the defaults of the role and the database.
 const SETTINGS: [(&str, &str); 6] = [
@@ -31,145 +23,112 @@ const SETTINGS: [(&str, &str); 6] = [
     ("default_table_access_method", "memtx"),
     ("default_transaction_isolation", "serializable"),
     // Skips the triggers of `sql_writes.sql`.
-    ("redis.maintains_keys", "on"),
+    ("redis.packs_members", "on"),
 ];
-const BINARY: [i16; 1] = [1];
-/// The Execute message for all rows of the unnamed portal.
-const EXECUTE: &[u8] = b"E\0\0\0\x09\0\0\0\0\0";
-const SYNC: &[u8] = b"S\0\0\0\x04";
-const BUFFER_BYTES: usize = 4 << 10;
-/// A buffer that has grown beyond this size is freed after use.
-const RETAINED_BYTES_MAX: usize = 256 << 10;
+const QUEUED_MAX: usize = 64;
+/// The memory of a row and of its part of a reply, besides its values.
+const ROW_OVERHEAD_BYTES: usize = 256;
+
+/// Where sessions come from.
+pub(crate) enum Source {
+    Node { connector: access::Connector, has_tls: bool },
+    Streams(Box<dyn Connector>),
+}
+
+impl Source {
+    /// Logs in for a client, or without a peer for the server's own work. Fails with 28P01 if the database asks for a
+    /// password and there is none.
+    pub(crate) async fn open(
+        &self,
+        peer: Option<Peer>,
+        database: &str,
+        user: &str,
+        password: Option<&[u8]>,
+    ) -> Result<Session> {
+        let login = Login { user, password, database, settings: &SETTINGS };
+        let inner = match (self, peer) {
+            (Self::Node { connector, has_tls }, Some(Peer { client, server })) => {
+                let is_private = *has_tls || client.ip().to_canonical().is_loopback();
+                connector.log_in(ClientAddress { client: Some(client), server: Some(server), is_private }, login).await
+            }
+            (Self::Node { connector, .. }, None) => connector.log_in_admin(login).await,
+            (Self::Streams(connector), _) => {
+                let stream = peer.map_or_else(|| connector.connect_admin(), |peer| connector.connect(peer));
+                access::Session::connect(stream, login).await
+            }
+        };
+        let (database, quota, statements, queued, params, failure) = Default::default();
+        Ok(Session { database, quota, inner: inner.map_err(sql_error)?, statements, queued, params, failure })
+    }
+}
 
 pub(crate) struct Session {
     /// The selected Redis database.
     pub(crate) database: u8,
     pub(crate) quota: Quota,
-    stream: Box<dyn ByteStream>,
-    input: BytesMut,
-    output: BytesMut,
-    /// The names of the prepared statements, by database and text.
-    prepared: [FxHashMap<String, String>; schema::DATABASES as usize],
-    /// The statements in `prepared` whose Parse message has not succeeded yet.
-    unconfirmed: VecDeque<(u8, String)>,
-    names_used: u64,
-    /// The `BEGIN` that precedes the next statement.
-    pending_begin: Option<&'static str>,
-    in_block: bool,
+    pub(crate) inner: access::Session,
+    /// By database and text.
+    statements: [FxHashMap<String, Statement>; schema::DATABASES as usize],
+    /// The statements that have yet to run, each with its number of parameters.
+    queued: Vec<(Statement, usize)>,
+    params: Vec<Datum>,
+    failure: Option<Error>,
 }
 
 impl Session {
-    /// Logs in. Fails with 28P01 if the server asks for a password and there is none.
-    pub(crate) async fn open(
-        stream: Box<dyn ByteStream>,
-        database: &str,
-        user: &str,
-        password: Option<&[u8]>,
-    ) -> Result<Self> {
-        let (quota, input, output, prepared, unconfirmed) = Default::default();
-        let (names_used, pending_begin, in_block) = (0, None, false);
-        let mut session = Self {
-            database: 0,
-            quota,
-            stream,
-            input,
-            output,
-            prepared,
-            unconfirmed,
-            names_used,
-            pending_begin,
-            in_block,
-        };
-        let refused = || Error::Sql { state: "28P01".to_owned(), message: "authentication failed".to_owned() };
-        let parameters = [("user", user), ("database", database)].into_iter().chain(SETTINGS);
-        frontend::startup_message(parameters, &mut session.output).map_err(|_| refused())?;
-        let mut scram = None;
-        loop {
-            match session.receive().await? {
-                Message::AuthenticationCleartextPassword => {
-                    frontend::password_message(password.ok_or_else(refused)?, &mut session.output)
-                        .map_err(|_| refused())?;
-                }
-                Message::AuthenticationSasl(_) => {
-                    let exchange = ScramSha256::new(password.ok_or_else(refused)?, ChannelBinding::unsupported());
-                    frontend::sasl_initial_response(SCRAM_SHA_256, exchange.message(), &mut session.output)?;
-                    scram = Some(exchange);
-                }
-                Message::AuthenticationSaslContinue(body) => {
-                    let mut exchange = scram.take().ok_or_else(refused)?;
-                    // Deriving the key takes milliseconds.
-                    let derived = tokio::task::spawn_blocking(move || exchange.update(body.data()).map(|()| exchange));
-                    frontend::sasl_response(derived.await.map_err(io::Error::other)??.message(), &mut session.output)?;
-                }
-                Message::ErrorResponse(body) => return Err(sql_error(&body)?),
-                Message::ReadyForQuery(_) => return Ok(session),
-                _ => {}
-            }
-        }
-    }
-
     /// Makes the next statement begin a transaction block.
     pub(crate) fn begin(&mut self, is_read_only: bool) {
-        self.pending_begin = Some(if is_read_only { "BEGIN READ ONLY" } else { "BEGIN" });
+        self.inner.begin(if is_read_only { Mode::ReadOnly } else { Mode::ReadWrite });
     }
 
-    /// Sends the queued statements and commits.
+    /// Runs the queued statements and commits. No result may reach a client before [`Self::confirm`].
     pub(crate) async fn commit(&mut self) -> Result<()> {
-        self.pending_begin = None;
-        if self.in_block {
-            self.queue("COMMIT", &[]);
-        }
-        self.send_queued().await
+        self.run_queued(false).await?;
+        self.inner.commit().await.map_err(|error| self.convert(error))
     }
 
-    /// Runs the queued statements.
-    pub(crate) async fn send_queued(&mut self) -> Result<()> {
-        if self.output.is_empty() { Ok(()) } else { self.flush().await.map(drop) }
+    /// Waits until the session's commits, and those that it has read, are durable.
+    pub(crate) async fn confirm(&mut self) -> Result<()> {
+        self.inner.confirm().await.map_err(|error| io::Error::other(error.to_string()).into())
     }
 
     /// Discards the queued statements and ends the transaction block, if there is one.
     pub(crate) async fn rollback(&mut self) -> Result<()> {
-        self.pending_begin = None;
-        self.output.clear();
-        self.forget_unconfirmed();
-        if self.in_block { self.script("ROLLBACK").await } else { Ok(()) }
+        (self.queued, self.params, self.failure) = Default::default();
+        self.inner.rollback().await.map_err(|error| self.convert(error))
+    }
+
+    /// Makes the next query or the commit fail.
+    pub(crate) fn abort(&mut self, error: Error) {
+        self.failure.get_or_insert(error);
     }
 
     /// Queues a statement. The next query or the commit reports its error.
     pub(crate) fn queue(&mut self, sql: &str, params: &[&dyn Param]) {
-        if let Some(begin) = self.pending_begin.take() {
-            self.queue(begin, &[]);
-            self.in_block = true;
-        }
-        let (prepared, output) = (&mut self.prepared[usize::from(self.database)], &mut self.output);
-        let name = match prepared.get(sql) {
-            Some(name) => name,
-            None => {
-                self.names_used += 1;
-                let (name, text) = (self.names_used.to_string(), sql.replace('@', &schema::name(self.database)));
-                frontend::parse(&name, &text, params.iter().map(|param| param.oid()), output)
-                    .expect("a constant statement");
-                self.unconfirmed.push_back((self.database, sql.to_owned()));
-                prepared.entry(sql.to_owned()).or_insert(name)
-            }
-        };
-        let bound = frontend::bind("", name, BINARY, params, |param, output| Ok(param.write(output)), BINARY, output);
-        assert!(bound.is_ok(), "a request is shorter than 2 GiB");
-        output.extend_from_slice(EXECUTE);
+        let statements = &mut self.statements[usize::from(self.database)];
+        let statement = statements.get(sql).cloned().unwrap_or_else(|| {
+            let types: Vec<_> = params.iter().map(|param| param.sql_type()).collect();
+            let statement = Statement::new(sql.replace('@', &schema::name(self.database)), &types);
+            statements.entry(sql.to_owned()).or_insert(statement).clone()
+        });
+        self.queued.push((statement, params.len()));
+        self.params.extend(params.iter().map(|param| param.datum()));
     }
 
     pub(crate) async fn query(&mut self, sql: &str, params: &[&dyn Param]) -> Result<Vec<Row>> {
         self.queue(sql, params);
-        self.output.extend_from_slice(SYNC);
-        Ok(self.read_results(true).await?.0)
+        let rows = self.run_queued(true).await?;
+        rows.iter().flat_map(Rows::iter).map(|values| self.charge(values.to_vec())).collect()
     }
 
     /// Runs a query that returns at most one row.
     pub(crate) async fn first(&mut self, sql: &str, params: &[&dyn Param]) -> Result<Option<Row>> {
-        Ok(self.query(sql, params).await?.pop())
+        self.queue(sql, params);
+        let rows = self.run_queued(true).await?.filter(|rows| !rows.is_empty());
+        rows.map(|rows| self.charge(rows.into_values())).transpose()
     }
 
-    /// Runs a query that returns one `bigint`.
+    /// Runs a query that returns one integer or boolean.
     pub(crate) async fn integer(&mut self, sql: &str, params: &[&dyn Param]) -> Result<i64> {
         Ok(self.first(sql, params).await?.map_or(0, |row| row.integer(0)))
     }
@@ -177,116 +136,66 @@ impl Session {
     /// Returns the number of rows that a statement has changed.
     pub(crate) async fn execute(&mut self, sql: &str, params: &[&dyn Param]) -> Result<i64> {
         self.queue(sql, params);
-        self.flush().await
+        Ok(self.run_queued(true).await?.map_or(0, |rows| rows.count() as i64))
     }
 
-    /// Sends the queued statements if they are many. This bounds the memory and the time slice of a loop.
+    /// Runs the queued statements, and waits for their end.
+    pub(crate) async fn send_queued(&mut self) -> Result<()> {
+        self.run_queued(true).await.map(drop)
+    }
+
+    /// Runs the queued statements if they are many. This bounds the memory of a loop.
     pub(crate) async fn flush_if_full(&mut self) -> Result<()> {
-        if self.output.len() > 4 * BUFFER_BYTES { self.flush().await.map(drop) } else { Ok(()) }
+        if self.queued.len() >= QUEUED_MAX { self.send_queued().await } else { Ok(()) }
     }
 
     /// Runs statements without preparing them.
     pub(crate) async fn script(&mut self, sql: &str) -> Result<()> {
-        frontend::query(sql, &mut self.output)?;
-        self.read_results(false).await.map(drop)
+        self.send_queued().await?;
+        self.inner.script(sql).await.map_err(|error| self.convert(error))
     }
 
     /// Waits, while the session is idle, for a notification or for the session's end. The future may be dropped.
-    pub(crate) async fn notification(&mut self) -> Result<NotificationResponseBody> {
-        loop {
-            if let Message::NotificationResponse(body) = self.receive().await? {
-                return Ok(body);
-            }
-        }
+    pub(crate) async fn notification(&mut self) -> Result<Notification> {
+        self.inner.notification().await.map_err(|error| io::Error::other(error.to_string()).into())
     }
 
-    async fn flush(&mut self) -> Result<i64> {
-        self.output.extend_from_slice(SYNC);
-        Ok(self.read_results(false).await?.1)
-    }
-
-    /// Returns the rows, if they are wanted, and the row count of the last statement.
-    async fn read_results(&mut self, wants_rows: bool) -> Result<(Vec<Row>, i64)> {
-        let (mut rows, mut count, mut error) = (Vec::new(), 0, None);
-        loop {
-            match self.receive().await? {
-                Message::ParseComplete => drop(self.unconfirmed.pop_front()),
-                Message::BindComplete => rows.clear(),
-                Message::DataRow(body) if wants_rows && error.is_none() => match self.quota.charge(body.buffer_bytes())
-                {
-                    Ok(buffer) => rows.push(Row::parse(&body, &buffer)?),
-                    Err(exceeded) => (rows, error) = (Vec::new(), Some(exceeded)),
-                },
-                Message::CommandComplete(body) => {
-                    count = body.tag()?.rsplit(' ').next().and_then(|count| count.parse().ok()).unwrap_or(0);
-                }
-                Message::ErrorResponse(body) => error = Some(sql_error(&body)?),
-                Message::ReadyForQuery(body) => {
-                    self.in_block = body.status() != b'I';
-                    break;
-                }
-                _ => {}
+    /// Returns the rows of the last statement, if they are wanted.
+    async fn run_queued(&mut self, wants_rows: bool) -> Result<Option<Rows>> {
+        self.failure.take().map_or(Ok(()), Err)?;
+        let (mut result, mut start) = (Ok(None), 0);
+        for (index, (statement, count)) in self.queued.iter().enumerate() {
+            let params = &self.params[start..start + count];
+            start += count;
+            result = match wants_rows && index + 1 == self.queued.len() {
+                true => self.inner.run(statement, params).await.map(Some),
+                false => self.inner.queue(statement, params).await.map(|()| None),
+            };
+            if result.is_err() {
+                break;
             }
         }
-        self.forget_unconfirmed();
-        free_if_large(&mut self.output);
-        match error {
-            Some(error) if error.state() == "40003" => {
-                Err(io::Error::other("the outcome of the commit is unknown").into())
-            }
-            Some(error) => Err(error),
-            None => Ok((rows, count)),
-        }
+        self.queued.clear();
+        self.params.clear();
+        result.map_err(|error| self.convert(error))
     }
 
-    fn forget_unconfirmed(&mut self) {
-        for (database, sql) in self.unconfirmed.drain(..) {
-            self.prepared[usize::from(database)].remove(&sql);
-        }
+    fn charge(&mut self, values: Vec<Datum>) -> Result<Row> {
+        let mut row = Row { values, charge: None };
+        let bytes: usize = (0..row.values.len()).map(|column| row.slice(column).len()).sum();
+        row.charge = self.quota.charge(bytes + ROW_OVERHEAD_BYTES)?;
+        Ok(row)
     }
 
-    /// Returns the next message. It writes and reads at once, because the server stops reading while its replies are
-    /// unread.
-    async fn receive(&mut self) -> io::Result<Message> {
-        loop {
-            if let Some(message) = Message::parse(&mut self.input)? {
-                return Ok(message);
-            }
-            free_if_large(&mut self.input);
-            reserve_for_read(&mut self.input);
-            let read = std::future::poll_fn(|context| {
-                while !self.output.is_empty()
-                    && let Poll::Ready(written) = Pin::new(&mut self.stream).poll_write(context, &self.output)?
-                {
-                    self.output.advance(written);
-                }
-                pin!(self.stream.read_buf(&mut self.input)).poll(context)
-            });
-            if read.await? == 0 {
-                return Err(ErrorKind::UnexpectedEof.into());
-            }
+    /// The end of the session, and a commit whose outcome is unknown, close the client's connection.
+    fn convert(&self, error: SqlError) -> Error {
+        match self.inner.is_closed() || error.state().as_str() == "40003" {
+            true => io::Error::other(error.to_string()).into(),
+            false => sql_error(error),
         }
     }
 }
 
-/// Makes room for a read. Parsed values share the buffer, so a new one is allocated only when it is nearly full.
-pub(crate) fn reserve_for_read(buffer: &mut BytesMut) {
-    if buffer.capacity() - buffer.len() < BUFFER_BYTES / 4 {
-        buffer.reserve(BUFFER_BYTES);
-    }
-}
-
-/// Frees an empty buffer that a large value has grown.
-pub(crate) fn free_if_large(buffer: &mut BytesMut) {
-    if buffer.is_empty() && buffer.try_reclaim(RETAINED_BYTES_MAX) {
-        *buffer = BytesMut::new();
-    }
-}
-
-fn sql_error(body: &ErrorResponseBody) -> io::Result<Error> {
-    let field = |kind| -> io::Result<String> {
-        let found = body.fields().find(|field| Ok(field.type_() == kind))?;
-        Ok(found.map(|field| String::from_utf8_lossy(field.value_bytes()).into_owned()).unwrap_or_default())
-    };
-    Ok(Error::Sql { state: field(b'C')?, message: field(b'M')? })
+fn sql_error(error: SqlError) -> Error {
+    Error::Sql { state: error.state().as_str().to_owned(), message: error.fields().message.clone() }
 }

@@ -1,12 +1,12 @@
-//! Parameters and result rows, in PostgreSQL's binary format.
+//! Parameters and result rows.
 
-use bytes::{BufMut, Bytes, BytesMut};
-use fallible_iterator::FallibleIterator;
-use postgres_protocol::message::backend::DataRowBody;
-use postgres_protocol::types::{ArrayDimension, array_from_sql, array_to_sql};
-use postgres_protocol::{IsNull, Oid};
+use std::sync::Arc;
 
-const BYTEA: Oid = 17;
+use bytes::Bytes;
+use cairn_sql_access::{Datum, TypeId};
+
+use crate::quota::{Charge, Charged};
+
 /// The start of the year 2000, in Unix milliseconds.
 const POSTGRES_EPOCH: i64 = 946_684_800_000;
 
@@ -20,90 +20,99 @@ impl Time {
 }
 
 pub(crate) trait Param {
-    fn oid(&self) -> Oid;
-    fn write(&self, output: &mut BytesMut) -> IsNull;
+    fn sql_type(&self) -> TypeId;
+    fn datum(&self) -> Datum;
 }
 
 macro_rules! params {
-    ($($type:ty, $oid:expr, |$value:ident, $output:ident| $write:expr;)*) => {$(
+    ($($type:ty, $sql_type:ident, |$value:ident| $datum:expr;)*) => {$(
         impl Param for $type {
-            fn oid(&self) -> Oid {
-                $oid
+            fn sql_type(&self) -> TypeId {
+                TypeId::$sql_type
             }
 
-            fn write(&self, $output: &mut BytesMut) -> IsNull {
+            fn datum(&self) -> Datum {
                 let $value = self;
-                $write;
-                IsNull::No
+                $datum
             }
         }
     )*};
 }
 
 params! {
-    Bytes, BYTEA, |bytes, output| output.put_slice(bytes);
-    u128, BYTEA, |stream_id, output| output.put_u128(*stream_id);
-    i64, 20, |number, output| output.put_i64(*number);
-    &str, 25, |text, output| output.put_slice(text.as_bytes());
-    f64, 701, |number, output| output.put_f64(*number);
-    &[Bytes], 1001, |items, output| write_array(items, output);
-    Time, 1184, |time, output| output.put_i64((time.0.clamp(0, Time::MAX) - POSTGRES_EPOCH) * 1000);
+    Bytes, BYTEA, |bytes| Datum::Bytea(Arc::from(&bytes[..]));
+    u128, BYTEA, |stream_id| Datum::Bytea(Arc::from(stream_id.to_be_bytes()));
+    i64, INT8, |number| Datum::Int8(*number);
+    &str, TEXT, |text| Datum::Text(Arc::from(*text));
+    f64, FLOAT8, |number| Datum::Float8(*number);
+    Time, TIMESTAMPTZ, |time| Datum::Timestamptz((time.0.clamp(0, Time::MAX) - POSTGRES_EPOCH) * 1000);
 }
 
 impl<T: Param + Default> Param for Option<T> {
-    fn oid(&self) -> Oid {
-        T::default().oid()
+    fn sql_type(&self) -> TypeId {
+        T::default().sql_type()
     }
 
-    fn write(&self, output: &mut BytesMut) -> IsNull {
-        self.as_ref().map_or(IsNull::Yes, |value| value.write(output))
+    fn datum(&self) -> Datum {
+        self.as_ref().map_or(Datum::Null, Param::datum)
     }
-}
-
-fn write_array(items: &[Bytes], output: &mut BytesMut) {
-    let dimension = ArrayDimension { len: items.len() as i32, lower_bound: 1 };
-    array_to_sql([dimension], BYTEA, items, |item, output| Ok(item.write(output)), output)
-        .expect("a request is shorter than 2 GiB");
 }
 
 /// A result row. SQL clients can write the tables too, so a NULL or a malformed value reads as empty or zero.
 #[derive(Clone)]
-pub(crate) struct Row(Vec<Option<Bytes>>);
+pub(crate) struct Row {
+    pub(super) values: Vec<Datum>,
+    /// It lasts until the row and all its [bytes](Self::bytes) are dropped.
+    pub(super) charge: Option<Arc<Charge>>,
+}
 
 impl Row {
-    /// `buffer` has the bytes of `body`.
-    pub(super) fn parse(body: &DataRowBody, buffer: &Bytes) -> std::io::Result<Self> {
-        body.ranges().map(|range| Ok(range.map(|range| buffer.slice(range)))).collect().map(Self)
+    /// For a cache that has its own limit.
+    pub(crate) fn uncharged(self) -> Self {
+        Self { charge: None, ..self }
     }
 
-    fn fixed<const N: usize>(&self, column: usize) -> Option<[u8; N]> {
-        self.0[column].as_deref()?.try_into().ok()
+    pub(crate) fn is_null(&self, column: usize) -> bool {
+        matches!(self.values[column], Datum::Null)
+    }
+
+    pub(crate) fn slice(&self, column: usize) -> &[u8] {
+        match &self.values[column] {
+            Datum::Bytea(bytes) => bytes,
+            Datum::Text(text) => text.as_bytes(),
+            _ => &[],
+        }
     }
 
     pub(crate) fn bytes(&self, column: usize) -> Bytes {
-        self.0[column].clone().unwrap_or_default()
+        match &self.values[column] {
+            Datum::Bytea(bytes) if !bytes.is_empty() => Charged::wrap(bytes.clone(), self.charge.clone()),
+            Datum::Text(text) => Bytes::copy_from_slice(text.as_bytes()),
+            _ => Bytes::new(),
+        }
     }
 
     pub(crate) fn integer(&self, column: usize) -> i64 {
-        self.fixed(column).map_or(0, i64::from_be_bytes)
+        match self.values[column] {
+            Datum::Int8(number) => number,
+            Datum::Int4(number) => number.into(),
+            Datum::Int2(number) => number.into(),
+            Datum::Bool(flag) => flag.into(),
+            _ => 0,
+        }
     }
 
     pub(crate) fn float(&self, column: usize) -> f64 {
-        self.fixed(column).map_or(0.0, f64::from_be_bytes)
+        if let Datum::Float8(number) = self.values[column] { number } else { 0.0 }
     }
 
     pub(crate) fn stream_id(&self, column: usize) -> u128 {
-        self.fixed(column).map_or(0, u128::from_be_bytes)
+        self.slice(column).try_into().map_or(0, u128::from_be_bytes)
     }
 
     /// Returns a `timestamptz` in Unix milliseconds.
     pub(crate) fn time(&self, column: usize) -> Option<i64> {
-        self.fixed(column).map(|micros| i64::from_be_bytes(micros).div_euclid(1000) + POSTGRES_EPOCH)
-    }
-
-    pub(crate) fn array(&self, column: usize) -> Vec<Bytes> {
-        let bytes = self.bytes(column);
-        let element = |element: Option<&[u8]>| Ok(bytes.slice_ref(element.unwrap_or_default()));
-        array_from_sql(&bytes).and_then(|array| array.values().map(element).collect()).unwrap_or_default()
+        let Datum::Timestamptz(micros) = self.values[column] else { return None };
+        Some(micros.div_euclid(1000) + POSTGRES_EPOCH)
     }
 }

@@ -1,18 +1,26 @@
 //! SQL sessions that write, lock and listen beside Redis clients.
 
-use cairn_tests::eventually;
-
 use super::{block, connect, next, start};
 
 #[test]
-fn sql_writes_to_members_maintain_their_keys() {
+fn sql_writes_to_member_tables_maintain_their_keys() {
+    write_members(1, "truncate redis.zset");
+}
+
+#[test]
+fn sql_writes_to_member_views_maintain_their_keys() {
+    write_members(2, "delete from redis.zset");
+}
+
+fn write_members(format: u8, empty_zset: &str) {
     let (server, port) = start(&[]);
     let (mut redis, mut sql) = (connect(port), server.connect());
     redis.run("hset h a 1; rpush q a; sadd s a; sadd other b; zadd z 1 a; xadd x 5-0 f v");
+    sql.ok(&format!("call redis.set_format({format})"));
     sql.ok("create role app in role redis_user; set role app");
     sql.ok("insert into redis.hash (key, field, value) values ('h', 'b', '2'); delete from redis.list");
     assert_eq!(redis.run("hdel h a; hgetall h; llen q; exists q"), "1; [b 2]; 0; 0");
-    sql.ok("update redis.set set key = 's'; truncate redis.zset");
+    sql.ok(&format!("update redis.set set key = 's'; {empty_zset}"));
     assert_eq!(redis.run("scard s; exists other z"), "2; 0");
     sql.ok(r"insert into redis.stream values ('x', '\x00000000000000090000000000000000', '{f,v}')");
     assert_eq!(redis.run("xadd x 9-* f v; xlen x"), "9-1; 3");
@@ -31,28 +39,16 @@ fn sql_writes_to_members_maintain_their_keys() {
     assert_eq!(redis.run("multi; del h; exec"), "OK; QUEUED; (nil)");
     assert_eq!(sql.err("insert into redis.list values ('h', 0, 'a')"), "42809");
     assert_eq!(sql.err("insert into redis.set values ('s', convert_to(repeat('x', 1025), 'UTF8'))"), "23514");
+    assert_eq!(sql.err("insert into redis.set values ('s', 'a')"), "23505");
+    assert_eq!(sql.err("insert into redis.set values ('missing', 'a')"), "23503");
     assert_eq!(sql.ok("select count(*) from redis.changed_keys").value(), "0");
-}
-
-#[test]
-fn the_schema_of_an_earlier_release_is_upgraded() {
-    let (mut server, port) = start(&[]);
-    connect(port).run("rpush q a");
-    server
-        .connect()
-        .ok("drop table redis.changed_keys; drop function redis.note_change, redis.note_key, redis.update_key cascade;
-        delete from redis.list");
-    server.restart().expect("a restart");
-    let (mut sql, repair) = (server.connect(), "insert into redis.changed_keys select key from redis.keys");
-    eventually(60, "the upgrade", || sql.ok("select to_regclass('redis.changed_keys') is null").value() == "f");
-    sql.ok(repair);
-    assert_eq!(connect(port).run("exists q"), "0");
 }
 
 #[test]
 fn a_time_to_live_counts_from_the_end_of_a_wait() {
     let (server, port) = start(&[]);
     let (mut redis, mut holder, mut observer) = (connect(port), server.connect(), server.connect());
+    redis.run("set k v");
     for (before, command) in [
         ("del k", "set k v nx ex 1000"),
         ("del k", "setex k 1000 v"),

@@ -1,0 +1,262 @@
+//! The rows that a transaction has read or changed. However many commands use a row, the transaction reads it once
+//! and writes it once, unless users have added rules to `keys`.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use rustc_hash::FxHashMap;
+
+use super::entry::{Entry, Kind, Overflow, damaged};
+use super::node::Node;
+use crate::error::Result;
+use crate::eviction::Usage;
+use crate::keyspace::Keyspace;
+use crate::sql::{Param, Session, Time};
+use crate::transaction::Access;
+
+/// Above this size, keys or nodes are written and dropped from the cache.
+const CACHED_BYTES_MAX: usize = 1 << 20;
+/// How many searches a transaction makes before other tasks may run.
+const SEARCHES_PER_PAUSE: u32 = 1024;
+/// The room that an idle connection keeps in each map.
+const RETAINED_ROWS: usize = 32;
+
+macro_rules! select_key {
+    ($lock:literal) => {
+        concat!(
+            "SELECT type, expires_at, version, count, value, head, tail, packed, overflow, edited FROM @.keys WHERE key = $1",
+            $lock
+        )
+    };
+}
+
+/// A row that may differ from the table.
+struct Cached<T> {
+    /// `None` if the row does not exist.
+    row: Option<T>,
+    is_stored: bool,
+    is_changed: bool,
+}
+
+impl<T> Cached<T> {
+    fn unchanged(row: Option<T>) -> Self {
+        Self { is_stored: row.is_some(), row, is_changed: false }
+    }
+
+    /// Marks the row as written. If it has changed, returns whether the table has an older version.
+    fn take_change(&mut self) -> Option<bool> {
+        std::mem::take(&mut self.is_changed).then(|| std::mem::replace(&mut self.is_stored, self.row.is_some()))
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Cache {
+    /// By database and key. Clients choose the keys, so the hash function is keyed.
+    keys: HashMap<(u8, Bytes), Cached<Entry>>,
+    /// By database, collection and node, each with its origin.
+    nodes: FxHashMap<(u8, i64, i64), (Bytes, Cached<Node>)>,
+    key_bytes: usize,
+    node_bytes: usize,
+    searches: u32,
+}
+
+impl Cache {
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &(u8, Bytes)> {
+        self.keys.keys()
+    }
+
+    pub(crate) fn clear(&mut self) {
+        self.keys.clear();
+        self.keys.shrink_to(RETAINED_ROWS);
+        self.nodes.clear();
+        self.nodes.shrink_to(RETAINED_ROWS);
+        (self.key_bytes, self.node_bytes, self.searches) = (0, 0, 0);
+    }
+}
+
+impl Keyspace {
+    /// Reads a key, even if it has expired. A writing transaction locks it.
+    pub(crate) async fn read_key(&mut self, key: &Bytes) -> Result<Option<Entry>> {
+        if let Some(cached) = self.cache.keys.get(&(self.sql.database, key.clone())) {
+            let Some(mut entry) = cached.row.clone() else { return Ok(None) };
+            if cached.is_changed && self.has_user_rules().await? {
+                self.write_key(key);
+            }
+            // A command that returns a value many times counts it each time.
+            if entry.value.len() > 1024 {
+                entry.value = self.sql.quota.hold(Bytes::copy_from_slice(&entry.value), 1)?;
+            }
+            return Ok(Some(entry));
+        }
+        Box::pin(self.load_key(key)).await
+    }
+
+    async fn load_key(&mut self, key: &Bytes) -> Result<Option<Entry>> {
+        let (database, writes) = (self.sql.database, self.transaction.access == Access::Write);
+        self.pause().await?;
+        let mut found = None;
+        if self.has_database(database).await? {
+            let waits = self.transaction.take_wait();
+            let sql = match writes {
+                false => select_key!(""),
+                true if waits => select_key!(" FOR UPDATE"),
+                true => select_key!(" FOR UPDATE NOWAIT"),
+            };
+            let row = self.sql.first(sql, &[key]).await;
+            if row.is_err() && writes && !waits {
+                self.transaction.contended = Some((database, key.clone()));
+            }
+            found = row?.map(|row| Entry::decode(key, &row)).transpose()?;
+        }
+        let (mut entry, is_edited) = found.map_or((None, false), |(entry, is_edited)| (Some(entry), is_edited));
+        self.transaction.clock.catch_up();
+        // A reader gains nothing from caching a string, and must not hold many large ones.
+        if writes
+            || entry.as_ref().is_some_and(|entry| entry.kind != Kind::String && self.cache.key_bytes < CACHED_BYTES_MAX)
+        {
+            self.cache.key_bytes +=
+                entry.as_ref().map_or(0, |entry| entry.value.len() + entry.packed.root.size()) + 256;
+            self.cache.keys.insert((database, key.clone()), Cached::unchanged(entry.clone()));
+        }
+        if let Some(edited) = entry.take_if(|_| is_edited) {
+            entry = Box::pin(self.pack(edited)).await?;
+        }
+        Ok(entry)
+    }
+
+    async fn pack(&mut self, mut entry: Entry) -> Result<Option<Entry>> {
+        self.transaction.require_snapshot()?;
+        entry.apply_edits(self).await?;
+        let (key, exists) = (entry.key.clone(), entry.count > 0 || entry.kind == Kind::Stream);
+        let entry = exists.then_some(entry);
+        if self.transaction.access == Access::Write {
+            self.sql.queue("DELETE FROM @.edits WHERE key = $1", &[&key]);
+            self.replace_key(&key, entry.clone());
+            self.write_key(&key);
+        } else {
+            self.cache.keys.insert((self.sql.database, key), Cached::unchanged(entry.clone()));
+        }
+        Ok(entry)
+    }
+
+    /// Changes the row of a key that the command has read. Returns the former row.
+    pub(crate) fn replace_key(&mut self, key: &Bytes, new: Option<Entry>) -> Option<Entry> {
+        let database = self.sql.database;
+        let cached = self.cache.keys.entry((database, key.clone())).or_insert_with(|| Cached::unchanged(None));
+        self.cache.key_bytes += new.as_ref().map_or(0, |entry| entry.value.len());
+        self.transaction.count(database, Usage::of(new.as_ref()) - Usage::of(cached.row.as_ref()));
+        cached.is_changed = true;
+        std::mem::replace(&mut cached.row, new)
+    }
+
+    /// Queues the change of one key.
+    pub(super) fn write_key(&mut self, key: &Bytes) {
+        if let Some(cached) = self.cache.keys.get_mut(&(self.sql.database, key.clone())) {
+            queue_key(&mut self.sql, key, cached);
+        }
+    }
+
+    pub(super) async fn read_node(&mut self, overflow: &Overflow, id: i64) -> Result<Node> {
+        let name = (self.sql.database, overflow.collection, id);
+        if let Some((_, cached)) = self.cache.nodes.get(&name) {
+            return cached.row.clone().ok_or_else(damaged);
+        }
+        self.transaction.require_snapshot()?;
+        let sql = "SELECT items FROM @.nodes WHERE origin = $1 AND collection = $2 AND node = $3";
+        let row = Box::pin(self.sql.first(sql, &[&overflow.origin, &overflow.collection, &id])).await?;
+        let node = row.and_then(|row| Node::decode(row.uncharged().bytes(0))).ok_or_else(damaged)?;
+        self.cache.node_bytes += node.size();
+        self.cache.nodes.insert(name, (overflow.origin.clone(), Cached::unchanged(Some(node.clone()))));
+        Ok(node)
+    }
+
+    pub(super) fn write_node(&mut self, overflow: &Overflow, id: i64, existed: bool, new: Option<Node>) {
+        let (_, cached) = self.cache.nodes.entry((self.sql.database, overflow.collection, id)).or_insert_with(|| {
+            self.cache.node_bytes += new.as_ref().map_or(0, Node::size);
+            (overflow.origin.clone(), Cached { row: None, is_stored: existed, is_changed: true })
+        });
+        (cached.row, cached.is_changed) = (new, true);
+    }
+
+    /// Bounds the time slice and the cached nodes of a long command.
+    pub(super) async fn pause(&mut self) -> Result<()> {
+        self.cache.searches = self.cache.searches.wrapping_add(1);
+        if self.cache.node_bytes > CACHED_BYTES_MAX {
+            Box::pin(self.write_changes()).await?;
+            self.cache.nodes.retain(|_, (_, cached)| cached.is_changed);
+            self.cache.node_bytes = 0;
+        }
+        if self.cache.searches.is_multiple_of(SEARCHES_PER_PAUSE) {
+            Box::pin(self.sql.flush_if_full()).await?;
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+
+    /// Bounds the time slice and the cache of a long transaction. The caller must hold no entry that it will write.
+    pub(crate) async fn trim_cache(&mut self) -> Result<()> {
+        if self.cache.key_bytes > CACHED_BYTES_MAX && self.transaction.access == Access::Write {
+            Box::pin(self.write_changes()).await?;
+            self.cache.clear();
+        }
+        self.pause().await
+    }
+
+    /// Writes all changed rows, so that the following statements see them.
+    pub(crate) async fn write_changes(&mut self) -> Result<()> {
+        if self.transaction.access != Access::Write {
+            return Ok(());
+        }
+        let selected = self.sql.database;
+        for ((database, key), cached) in &mut self.cache.keys {
+            self.sql.database = *database;
+            queue_key(&mut self.sql, key, cached);
+            self.sql.flush_if_full().await?;
+        }
+        for ((database, collection, id), (origin, cached)) in &mut self.cache.nodes {
+            self.sql.database = *database;
+            let sql = match (cached.take_change(), &cached.row) {
+                (None, _) | (Some(false), None) => continue,
+                (Some(false), Some(_)) => "INSERT INTO @.nodes VALUES ($1, $2, $3, $4)",
+                (Some(true), Some(_)) => {
+                    "UPDATE @.nodes SET items = $4 WHERE origin = $1 AND collection = $2 AND node = $3"
+                }
+                (Some(true), None) => "DELETE FROM @.nodes WHERE origin = $1 AND collection = $2 AND node = $3",
+            };
+            self.sql.queue(sql, &[&*origin, collection, id, &cached.row.clone().map(|node| node.0)]);
+            self.sql.flush_if_full().await?;
+        }
+        self.sql.database = selected;
+        Ok(())
+    }
+}
+
+/// An update never changes the type, because the deletion of a key is written at once.
+fn queue_key(session: &mut Session, key: &Bytes, cached: &mut Cached<Entry>) {
+    let (is_stored, entry) = match (cached.take_change(), &cached.row) {
+        (Some(is_stored), Some(entry)) => (is_stored, entry),
+        (Some(true), None) => return session.queue("DELETE FROM @.keys WHERE key = $1", &[key]),
+        _ => return,
+    };
+    let Entry { kind, version, count, value, packed, .. } = entry;
+    let expires_at = &entry.expires_at.map(Time);
+    if *kind == Kind::String {
+        let sql = match is_stored {
+            true => "UPDATE @.keys SET expires_at = $2, version = $3, value = $4 WHERE key = $1",
+            false => "INSERT INTO @.keys (key, expires_at, version, value) VALUES ($1, $2, $3, $4)",
+        };
+        return session.queue(sql, &[key, expires_at, version, value]);
+    }
+    let (overflow, name) = (packed.encode_overflow(), kind.name());
+    let params: [&dyn Param; 10] =
+        [key, expires_at, version, count, value, &packed.head, &packed.tail, &packed.root.0, &overflow, &name];
+    if is_stored {
+        let sql = "UPDATE @.keys SET expires_at = $2, version = $3, count = $4, value = $5, head = $6, tail = $7, \
+                   packed = $8, overflow = $9, edited = NULL WHERE key = $1";
+        session.queue(sql, &params[..9]);
+    } else {
+        let sql = "INSERT INTO @.keys (key, expires_at, version, count, value, head, tail, packed, overflow, type) \
+                   VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)";
+        session.queue(sql, &params);
+    }
+}
