@@ -163,7 +163,7 @@ fn mean(sum: cairn_sql_types::Numeric, count: i64) -> Result<cairn_sql_types::Nu
 
 impl Grouping {
     /// Returns whether there is a single grouping set and no subquery references the aggregates.
-    fn is_plain(&self) -> bool {
+    pub(crate) fn is_plain(&self) -> bool {
         self.rel.is_none() && self.sets.len() == 1 && self.sets[0].len() == self.keys.len()
     }
 }

@@ -4,11 +4,16 @@
 //! needs, and which conditions it can push down. For other statements it fetches the rows and substitutes them for the
 //! tables. A condition is attributed to a table only if applying it to that table alone cannot change the result.
 
+mod barriers;
 mod constants;
 mod deparse;
 mod init_plans;
+#[doc(hidden)]
+pub mod interleaved;
+mod secured;
 mod sequences;
 mod shippable;
+mod top_rows;
 #[doc(hidden)]
 pub mod writes;
 
@@ -25,12 +30,13 @@ use cairn_sql_types::{SqlError, TypeId};
 
 pub use self::deparse::{RemoteDeparser, explained_text, with_named_types};
 use crate::key_query::ROW_ID_TYPE;
+use crate::partition::PARTITION_ROW_KEY_COLUMN;
 use crate::stages::Visit;
 use crate::tree::{
     Body, Distinct, Expr, FromItem, InsertSource, JoinKind, Query, ROW_ID_COLUMN, RelId, Select, Statement, Subquery,
 };
 
-/// Fetched rows for each table reference. The hidden row id follows the table's columns.
+/// Fetched rows for each table reference. The hidden columns follow the table's, and the row id is the last.
 pub type TableRows = BTreeMap<RelId, Arc<dyn FileRelation>>;
 
 /// A relation and the position of one of its columns.
@@ -112,9 +118,13 @@ impl Statement {
         let target = target.map(|(rel, table)| TableReference::new(rel, table));
         let changed = target.as_ref().map(|target| target.rel);
         found.extend(target);
+        let mut barriers = Vec::new();
         self.visit(&mut Sources(&mut |item| {
             if let FromItem::Table { rel, table, .. } = item {
                 found.push(TableReference::new(*rel, table));
+            } else if let Some(barrier) = barriers::TableBarrier::of(item) {
+                barriers.push((barrier.outer, barrier.scan.rel));
+                found.push(TableReference { rel: barrier.outer, ..barrier.scan });
             }
         }));
         let mut fixed = FixedColumns::new();
@@ -127,7 +137,12 @@ impl Statement {
             }
             _ => {}
         }
+        // WHERE describes the old rows, and policy checks read the new ones.
+        let rewritten = changed.filter(|_| writes::has_subquery_in_policy_checks(self));
+        fixed.retain(|(rel, _), _| Some(*rel) != rewritten);
         self.visit(&mut Selects(&mut |select| Joined::of(select).annotate(&mut found, &mut fixed)));
+        found.iter_mut().for_each(|own| own.equal.retain(|(_, (rel, _))| Some(*rel) != rewritten));
+        barriers::merge_references(&mut found, &barriers);
         found
     }
 
@@ -349,6 +364,8 @@ fn immutable_conjuncts<'a>(condition: &'a Expr, found: &mut Vec<&'a Expr>) {
     let is_coordinator_only = |expr: &Expr| match expr {
         // Applications often read the tenant from a custom setting, which participants have too.
         Expr::Call { function, .. } if function.name == "current_setting" => expr.needs_coordinator(),
+        // The deparser prints its value.
+        _ if is_current_user(expr) => false,
         Expr::Call { function, .. } if function.volatility != Volatility::Immutable => true,
         expr => expr.needs_query(),
     };
@@ -357,6 +374,10 @@ fn immutable_conjuncts<'a>(condition: &'a Expr, found: &mut Vec<&'a Expr>) {
         part if part.any(is_coordinator_only) => {}
         part => found.push(part),
     }
+}
+
+fn is_current_user(expr: &Expr) -> bool {
+    matches!(expr, Expr::Call { function, args, .. } if function.name == "current_user" && args.is_empty())
 }
 
 /// Collects the conditions of the inner joins that are not below an outer join.
@@ -519,13 +540,18 @@ impl Visit for Columns {
     }
 }
 
-/// Rewrites references to the hidden row ids of these relations as references to the given columns.
+/// Rewrites references to the hidden columns of these relations, given the position of each row id.
 struct RowIds(BTreeMap<RelId, usize>);
 
 impl RowIds {
+    fn position(&self, rel: RelId, column: usize) -> usize {
+        let row_id = self.0.get(&rel).filter(|_| column >= PARTITION_ROW_KEY_COLUMN);
+        row_id.map_or(column, |row_id| row_id - (ROW_ID_COLUMN - column))
+    }
+
     fn outer(&self, subquery: &mut Subquery) {
-        for (rel, column, _) in subquery.outer.iter_mut().filter(|(_, column, _)| *column == ROW_ID_COLUMN) {
-            *column = self.0.get(rel).copied().unwrap_or(*column);
+        for (rel, column, _) in &mut subquery.outer {
+            *column = self.position(*rel, *column);
         }
     }
 }
@@ -545,7 +571,8 @@ impl Visit for RowIds {
 
     fn expr(&mut self, expr: &mut Expr) {
         match expr {
-            Expr::RowId(rel) | Expr::Column(rel, ROW_ID_COLUMN, _) if let Some(column) = self.0.get(rel) => {
+            Expr::Column(rel, column, _) => *column = self.position(*rel, *column),
+            Expr::RowId(rel) if let Some(column) = self.0.get(rel) => {
                 *expr = Expr::Column(*rel, *column, ROW_ID_TYPE);
             }
             _ => self.inside_expr(expr),

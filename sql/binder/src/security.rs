@@ -12,6 +12,7 @@ use cairn_sql_types::comparison::Comparison;
 use cairn_sql_types::kernel::{Body, EvalContext, Function, Volatility};
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, operators};
 
+use crate::bind::all_of;
 use crate::tree::{BoundCheck, Expr, Query, RelId};
 
 const BOOL: Type = Type::plain(TypeId::BOOL);
@@ -49,6 +50,20 @@ pub(crate) fn enforced(condition: Expr, message: String, column: Option<Expr>) -
 pub(crate) fn guarded(guard: Expr, condition: Expr) -> Expr {
     let otherwise = Box::new(Expr::Const(Datum::Bool(false), BOOL));
     Expr::Case { branches: vec![(guard, condition)], otherwise, ty: BOOL }
+}
+
+/// Rewrites a condition so that the parts that could reveal a row of `rel` are evaluated only if `visible` is true.
+pub(crate) fn guard_condition(condition: &Expr, visible: &Expr, rel: RelId) -> Expr {
+    let (mut safe, leaky): (Vec<Expr>, Vec<Expr>) =
+        condition.conjuncts().into_iter().cloned().partition(|part| part.is_leakproof(Some(rel)));
+    safe.extend((!leaky.is_empty()).then(|| guarded(visible.clone(), all_of(leaky))));
+    all_of(safe)
+}
+
+/// Restricts a WHERE clause to the rows of `rel` for which `visible` is true.
+pub(crate) fn restrict(filter: Option<Expr>, visible: Expr, rel: RelId) -> Expr {
+    let filter = filter.map(|filter| guard_condition(&filter, &visible, rel));
+    all_of(std::iter::once(visible).chain(filter).collect())
 }
 
 impl BoundCheck {

@@ -149,6 +149,9 @@ pub struct Flags {
     pub locking: bool,
     /// Modifies a table through a view.
     pub through_view: bool,
+    /// Contains the conditions of policies, which its text lacks.
+    #[doc(hidden)]
+    pub has_policies: bool,
     /// Reads `tableoid`, whose value is valid only in the coordinator's catalog.
     pub numbers_tables: bool,
     /// Has CTEs that must be executed first. See [`crate::stages`].

@@ -235,8 +235,15 @@ impl Statement {
         }
     }
 
-    /// Visits the expressions of ON CONFLICT and RETURNING.
+    /// Visits the expressions over written rows: those of policy checks, ON CONFLICT and RETURNING.
     pub(crate) fn visit_conflict_and_returning(&mut self, visitor: &mut impl Visit) {
+        let checks = match self {
+            Statement::Insert(insert) => &mut insert.checks[..],
+            Statement::Update(update) => &mut update.checks,
+            Statement::Merge(merge) => &mut merge.checks,
+            _ => &mut [],
+        };
+        checks.iter_mut().filter(|own| own.policy_event().is_some()).for_each(|own| visitor.expr(&mut own.expr));
         if let Statement::Insert(insert) = self
             && let Some(conflict) = &mut insert.on_conflict
             && let ConflictAction::Update { assignments, filter, .. } = &mut conflict.action

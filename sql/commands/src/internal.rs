@@ -30,6 +30,21 @@ pub async fn run_internal(
     rows
 }
 
+/// Like [`run_internal`], but neither privileges nor policies apply. `text` must contain no expression of a user.
+#[doc(hidden)]
+pub async fn run_unrestricted(
+    backend: &mut Backend,
+    text: &str,
+    types: &[TypeId],
+    params: &[Datum],
+    deadline: Option<Instant>,
+) -> Result<Vec<Vec<Datum>>, Failure> {
+    let outer = std::mem::replace(&mut backend.binds_as_owner, true);
+    let rows = run_internal(backend, text, types, params, deadline).await;
+    backend.binds_as_owner = outer;
+    rows
+}
+
 /// Like [`run_internal`], but sees what the client's statement sees, which excludes the writes of its WITH items.
 pub async fn run_in_statement_view(
     backend: &mut Backend,

@@ -111,3 +111,12 @@ fn clients_cannot_set_the_parameters_of_participants() {
         assert_eq!(ann.err(&format!("alter role ann set {name} = '1'")), "42501");
     }
 }
+
+#[test]
+fn a_failed_block_hides_a_missing_schema_privilege() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    client.ok("create role app; create schema closed; create table closed.t (); set role app");
+    assert_eq!(client.err("begin; select from closed.t"), "42501");
+    assert_eq!(client.err("select from closed.t"), "25P02");
+}

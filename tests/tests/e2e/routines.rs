@@ -82,12 +82,10 @@ fn routines_use_remote_tables() {
     client.ok("alter table t add c int default seven(), add d int default twice(1)");
     assert_eq!(client.ok("select count(*) from t where (a, b, c, d) = (7, 8, 7, 2)").text(), "4");
     client.ok("create table local (id int primary key, g int generated always as (seven()) stored)");
-    for refused in [
-        "alter table t add check (a <= seven())",
-        "create index on t ((a + seven()))",
-        "alter table t add g int generated always as (seven()) stored",
-        "alter table local set tier hot",
-    ] {
-        assert_eq!(client.err(refused), "0A000", "{refused}");
-    }
+    client.ok("alter table t add check (a <= seven()); create index on t ((a + seven()))");
+    client.ok("alter table t add g int generated always as (seven()) stored");
+    client.ok("alter table local set tier hot");
+    assert_eq!(client.err("update t set a = 8"), "23514");
+    assert_eq!(client.ok("select sum(g) from t where a + seven() = 14").text(), "28");
+    assert_eq!(client.ok("insert into local values (1) returning g").text(), "7");
 }

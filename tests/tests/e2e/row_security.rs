@@ -15,9 +15,14 @@ pub(crate) const NOTES: &str = "create role alice login; create role bob login;
 
 const IDS: &str = "select id from note order by id";
 
+const SHARDED: &[&str] = &["instance.cores=2", "instance.shard_per_core=on"];
+
 fn start(parameters: &[&str]) -> (Server, Client, Client) {
     let server = Server::start(parameters);
     let mut admin = server.connect();
+    if parameters == SHARDED {
+        admin.ok("set default_table_access_method = 'memtx distributed by primary key in tier cores'");
+    }
     admin.ok(NOTES);
     let alice = Client::connect_as(server.port(), "alice", "postgres").expect("the role logs in");
     (server, admin, alice)
@@ -52,7 +57,11 @@ const CHANGES: [(&str, &str); 13] = [
 
 #[test]
 fn changes_reach_cached_plans_and_reader_cores() {
-    let (server, mut admin, mut alice) = start(&["instance.cores=3"]);
+    [&["instance.cores=3"][..], SHARDED].into_iter().for_each(check_changes);
+}
+
+fn check_changes(parameters: &[&str]) {
+    let (server, mut admin, mut alice) = start(parameters);
     let mut prepared = Client::connect_as(server.port(), "alice", "postgres").expect("the role logs in");
     let point_read = "select id from note where id = 2";
     prepared.write(&[parse_as("", point_read, &[]), sync()].concat()).expect("the server reads");
@@ -69,7 +78,11 @@ fn changes_reach_cached_plans_and_reader_cores() {
 
 #[test]
 fn a_session_on_a_reader_core_follows_its_role_and_settings() {
-    let (_server, mut session, _) = start(&["instance.cores=3"]);
+    [&["instance.cores=3"][..], SHARDED].into_iter().for_each(check_role_and_settings);
+}
+
+fn check_role_and_settings(parameters: &[&str]) {
+    let (_server, mut session, _) = start(parameters);
     session.ok("create policy tenant on note using (id = current_setting('app.id', true)::int)");
     let changes = [
         ("set role alice", "1"),
@@ -116,7 +129,11 @@ fn past_queries_use_the_current_policies_and_column_privileges() {
 
 #[test]
 fn files_and_change_cursors_show_no_hidden_rows() {
-    let (_server, mut admin, mut alice) = start(&[]);
+    [&[][..], SHARDED].into_iter().for_each(check_files_and_change_cursors);
+}
+
+fn check_files_and_change_cursors(parameters: &[&str]) {
+    let (_server, mut admin, mut alice) = start(parameters);
     admin.ok("grant pg_read_server_files, pg_write_server_files to alice");
     let directory = tempfile::tempdir().expect("a temporary directory");
     for format in ["parquet", "csv"] {
@@ -138,21 +155,22 @@ fn files_and_change_cursors_show_no_hidden_rows() {
 }
 
 #[test]
-fn tables_in_other_tiers_refuse_row_security() {
+fn policies_apply_in_other_tiers_and_hide_no_rows_from_a_move() {
     let tiers = Tiers::start(&[]);
     let mut admin = tiers.coordinator.connect();
     admin.ok(NOTES);
     admin.ok("create table far (id int primary key, secret text) in tier cold");
     admin.ok("insert into far values (1, 'x'), (2, 'y'); grant select (id) on far to alice");
-    for refused in [
-        "alter table far enable row level security",
-        "create policy p on far using (true)",
-        "alter table note set tier cold",
-    ] {
-        assert_eq!(admin.err(refused), "0A000", "{refused}");
-    }
     admin.ok("set role alice");
     assert_eq!(admin.ok("select count(*), max(id) from far").text(), "2,2");
     assert_eq!(admin.err("select id from far where secret = 'x'"), "42501");
-    assert_eq!(admin.err("select id from note join far using (id)"), "0A000");
+    assert_eq!(admin.ok("select id from note join far using (id)").text(), "1");
+    admin.ok("reset role; alter table note force row level security, owner to alice");
+    for tier in ["cold", "default"] {
+        admin.ok("set role alice");
+        admin.ok(&format!("alter table note set tier {tier}"));
+        assert_eq!(admin.ok("select id from note join far using (id)").text(), "1");
+        assert_eq!(admin.ok("copy note (id) to stdout").copied, "1\n");
+        assert_eq!(admin.ok(&format!("reset role; {IDS}")).text(), "1;2;3");
+    }
 }

@@ -103,14 +103,16 @@ fn shards_do_not_check_rows_as_the_wrong_role() {
     }
     let login = client.ok("select current_user").value().to_owned();
     client.ok("set role app");
-    for table in ["checked", "typed"] {
-        assert_eq!(client.err(&format!("insert into {table} values (2, 'app')")), "0A000");
-        assert_eq!(client.err(&format!("update {table} set name = 'app' where id = 1")), "0A000");
-        let (_, failure) = client.run_copy(&format!("copy {table} from stdin"), Some("2\tapp\n"));
-        assert_eq!(failure.expect("COPY is rejected").code, "0A000");
+    for (table, expected) in [("checked", None), ("typed", Some("0A000"))] {
+        for write in ["insert into @ values (2, 'app')", "update @ set name = 'app' where id = 1", "copy @ from stdin"]
+        {
+            let (_, failure) =
+                client.run_copy(&write.replace('@', table), write.starts_with("copy").then_some("3\tapp\n"));
+            assert_eq!(failure.map(|failure| failure.code).as_deref(), expected, "{table}: {write}");
+        }
     }
-    assert_eq!(client.err(&format!("insert into checked values (2, '{login}')")), "0A000");
-    assert_eq!(client.ok("delete from checked").tag, "DELETE 1");
+    assert_eq!(client.err(&format!("insert into checked values (4, '{login}')")), "23514");
+    assert_eq!(client.ok("delete from checked").tag, "DELETE 3");
 
     // The coordinator evaluates defaults.
     client.ok("insert into plain (id) values (2)");
@@ -180,4 +182,65 @@ fn a_large_copy_with_after_triggers_is_inserted_in_parts() {
     let rows: String = (1..=2000).map(|id| format!("{id}\t{}\n", "x".repeat(3000))).collect();
     assert_eq!(client.run_copy("copy wide from stdin", Some(&rows)).1, None);
     assert_eq!(client.ok("select id, n = 2000 from seen order by id").text(), "1,f;2000,t");
+}
+
+#[test]
+fn a_tenant_takes_its_rows_to_a_new_key() {
+    let server = start();
+    let mut client = server.connect();
+    client.ok(&format!(
+        "create table tenant (id int primary key) {SHARDED};
+         create table doc (id int references tenant on update cascade on delete set null, n int, unique (id, n)) {SHARDED};
+         create table line (id int, n int, foreign key (id, n) references doc (id, n) on update cascade) {SHARDED};
+         insert into tenant select generate_series(1, 8);
+         insert into doc select id, id * 10 + g from tenant, generate_series(1, 3) g;
+         insert into line select * from doc"
+    ));
+    let joined = "select count(*), sum(id) from tenant join doc using (id) join line using (id, n)";
+    client.ok("update tenant set id = id * 100");
+    assert_eq!(client.ok(joined).text(), "24,10800");
+    assert_eq!(client.err("update doc set id = 7"), "23503");
+    client.ok("update doc set id = 100 where id > 400");
+    assert_eq!(client.ok("select count(*) from line where id = 100").value(), "15");
+    client.ok("delete from tenant where id > 100");
+    assert_eq!(client.ok(joined).text(), "15,1500");
+    assert_eq!(client.ok("select count(*) from line where id is null").value(), "9");
+}
+
+#[test]
+fn correlated_subqueries_lock_and_skip_rows() {
+    let server = start();
+    let (mut first, mut second) = (server.connect(), server.connect());
+    first
+        .ok(&format!("create table job (id int primary key) {SHARDED}; insert into job select generate_series(1, 20)"));
+    let take = |wait: &str| {
+        format!(
+            "select id from generate_series(0, 1) queue,
+             lateral (select id from job where id % 2 = queue order by id limit 2 for update {wait}) s order by id"
+        )
+    };
+    for (client, jobs) in [(&mut first, "1;2;3;4"), (&mut second, "5;6;7;8")] {
+        client.ok("begin isolation level read committed");
+        assert_eq!(client.ok(&take("skip locked")).text(), jobs);
+    }
+    assert_eq!(second.err(&take("nowait")), "55P03");
+}
+
+#[test]
+fn interleaved_updates_lose_no_concurrent_change() {
+    let server = start();
+    let mut client = server.connect();
+    client.ok(&format!("create table account (id int primary key, n int) {SHARDED}"));
+    client.ok("insert into account select generate_series(1, 4), 0");
+    std::thread::scope(|scope| {
+        for mut client in [server.connect(), server.connect(), server.connect()] {
+            scope.spawn(move || {
+                client.ok("set default_transaction_isolation = 'read committed'");
+                for _ in 0..10 {
+                    client.ok("with a as (update account set n = n - 1 where id < 3) update account set n = n + 1 where id > 2");
+                }
+            });
+        }
+    });
+    assert_eq!(client.ok("select n from account order by id").text(), "-30;-30;30;30");
 }

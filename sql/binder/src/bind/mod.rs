@@ -73,6 +73,7 @@ use cairn_sql_parser::stack::StackGuard;
 pub use self::ddl::domain::rules_of;
 pub use self::ddl::field_changes::{FieldChanges, StoredText};
 pub use self::ddl::partition::partition_index_name;
+pub(crate) use self::expr::all_of;
 pub(crate) use self::expr::collation::{IMPLICIT_COLLATION, collate_clause};
 pub(crate) use self::expr::field_names::NAMED_ROW;
 pub(crate) use self::expr::system_columns::equality;
@@ -257,7 +258,6 @@ impl<'a> Binder<'a> {
         self.notices.extend(statement.notices.iter().cloned());
         let tree = guard::catch(|| routine::bind_top_statement(self, statement))
             .map_err(|error| cairn_sql_parser::position::in_characters(error, &statement.source))?;
-        row_security::check_local(self)?;
         self.check_temporary_actions(&tree)?;
         self.flags.staged = self.flags.locking && tree.has_stages();
         let params = self

@@ -13,12 +13,13 @@ use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, TypeId};
 
 use super::TableReference;
+use super::top_rows::TopRows;
 use crate::bind::Binder;
 use crate::settings::BindSettings;
-use crate::tree::{ConflictAction, Expr, Insert, RelId};
+use crate::tree::{ConflictAction, Expr, Insert, RelId, Statement};
 
 /// The relation whose columns stand for parameters, which the deparser cannot print.
-const PARAMETERS: RelId = RelId(u32::MAX);
+pub(super) const PARAMETERS: RelId = RelId(u32::MAX);
 
 /// Prints expressions for a participant, with parameter values inlined.
 pub struct RemoteDeparser<'a> {
@@ -45,15 +46,43 @@ impl RemoteDeparser<'_> {
     /// Prints the conjunction of the reference's conditions that participants can evaluate. Returns `None` if there are
     /// none.
     pub fn conditions(&self, reference: &TableReference) -> Option<String> {
-        let name = |_, column: usize| reference.table.columns.get(column).map(|column| quote_ident(&column.name));
+        let texts = Vec::from_iter(reference.conditions.iter().filter_map(|own| self.over_table(reference, own)));
+        (!texts.is_empty()).then(|| texts.join(" AND "))
+    }
+
+    /// If a query needs only the first rows of a table on each shard, returns that relation and the WHERE, ORDER BY
+    /// and LIMIT clauses that select them. `count` evaluates LIMIT and OFFSET.
+    #[doc(hidden)]
+    pub fn top_rows(&self, query: &Statement, count: impl Fn(&Expr) -> Option<i64>) -> Option<(RelId, String)> {
+        let TopRows { scan, filter, order, limit, offset } = TopRows::of(query)?;
+        let rows = count(&limit)?.checked_add(offset.as_ref().map_or(Some(0), &count)?)?;
+        let mut text = String::new();
+        if let Some(filter) = &filter {
+            text = format!(" WHERE {}", self.over_table(&scan, filter)?);
+        }
+        // A constant would be read as a position in the select list.
+        for (at, key) in order.iter().filter(|key| !key.expr.columns().is_empty()).enumerate() {
+            text += if at == 0 { " ORDER BY " } else { ", " };
+            text += &self.over_table(&scan, &key.expr)?;
+            text += if key.descending { " DESC" } else { "" };
+            text += if key.nulls_first { " NULLS FIRST" } else { " NULLS LAST" };
+        }
+        Some((scan.rel, format!("{text} LIMIT {rows}")))
+    }
+
+    /// Prints an expression over one table, if its replica sets can evaluate it.
+    fn over_table(&self, reference: &TableReference, expr: &Expr) -> Option<String> {
+        let name = |rel: RelId, at: usize| {
+            let column = reference.table.columns.get(at).filter(|column| rel == reference.rel && !column.dropped);
+            column.map(|column| quote_ident(&column.name))
+        };
         let known = self.catalog.types_needed([&reference.table]);
         let has_unknown_type = |part: &Expr| {
             let ty = part.ty().id;
             ty.is_user_defined() && known.iter().all(|own| own.id != ty.element().unwrap_or(ty))
         };
-        let conditions = reference.conditions.iter().filter(|condition| !condition.any(has_unknown_type));
-        let texts: Vec<String> = conditions.filter_map(|condition| self.named(condition, &name).ok()).collect();
-        (!texts.is_empty()).then(|| texts.join(" AND "))
+        let expr = with_user(expr.clone(), &self.settings.user).ok().filter(|expr| !expr.any(has_unknown_type))?;
+        self.named(&expr, &name).ok().filter(|text| !self.may_be_overridden(text))
     }
 
     /// Prints a condition on one table for repeated use. Returns the position and type of each parameter that it has
@@ -90,7 +119,7 @@ impl RemoteDeparser<'_> {
             true => Some(format!("${at}")),
             false => table.columns.get(at).map(|column| quote_ident(&column.name)),
         };
-        Some((self.named(&condition, &name).ok()?, used))
+        Some((self.named(&condition, &name).ok().filter(|text| !self.may_be_overridden(text))?, used))
     }
 
     /// Prints a column's new value as an expression over the old row, in the catalog's stored form.
@@ -128,7 +157,18 @@ impl RemoteDeparser<'_> {
         Ok(format!("ON CONFLICT {arbiter} DO UPDATE SET {set}{filter}"))
     }
 
-    fn named(&self, expr: &Expr, column: &dyn Fn(RelId, usize) -> Option<String>) -> Result<String, SqlError> {
+    /// Returns whether a user's function or type, which a shard may have too, could replace a built-in one in this text
+    /// through `search_path`.
+    pub(super) fn may_be_overridden(&self, text: &str) -> bool {
+        self.catalog.routines().any(|own| contains_word(text, &format!("{}(", quote_ident(&own.name))))
+            || self.catalog.user_types().any(|own| text.contains(&format!("::{}", quote_ident(&own.name))))
+    }
+
+    pub(super) fn named(
+        &self,
+        expr: &Expr,
+        column: &dyn Fn(RelId, usize) -> Option<String>,
+    ) -> Result<String, SqlError> {
         Ok(self.catalog.with_all_names(&self.stored(expr, column)?, &[]).into_owned())
     }
 
@@ -142,13 +182,17 @@ impl RemoteDeparser<'_> {
     }
 }
 
+fn contains_word(text: &str, word: &str) -> bool {
+    text.match_indices(word).any(|(at, _)| !text[..at].ends_with(|last: char| last.is_alphanumeric() || last == '_'))
+}
+
 fn list(items: impl Iterator<Item = String>) -> String {
     items.collect::<Vec<_>>().join(", ")
 }
 
 /// Strips the coercions that an assignment adds. They would be printed as explicit casts, which truncate a string where
 /// the assignment fails.
-fn as_assigned(value: &Expr) -> &Expr {
+pub(super) fn as_assigned(value: &Expr) -> &Expr {
     let is_length = |part: &Expr| matches!(part, Expr::Length { explicit: false, .. });
     match value {
         Expr::Length { arg, explicit: false, .. } => arg,
@@ -164,6 +208,14 @@ fn with_statement_time(expr: Expr, time: i64) -> Result<Expr, SqlError> {
             Ok(Expr::Const(Datum::Timestamptz(time), ty))
         }
         expr => expr.map_children(&mut |child| with_statement_time(child, time)),
+    }
+}
+
+/// Replaces `current_user`, which is always the login user on a participant.
+pub(super) fn with_user(expr: Expr, user: &str) -> Result<Expr, SqlError> {
+    match expr {
+        _ if super::is_current_user(&expr) => Ok(Expr::Const(Datum::text(user), expr.ty())),
+        expr => expr.map_children(&mut |child| with_user(child, user)),
     }
 }
 

@@ -32,7 +32,18 @@ pub fn routines_see_writes(write: &Statement, catalog: &Catalog) -> bool {
     BTreeSet::from_iter(calls.map(|(oid, _)| oid)).into_iter().any(|oid| may_access_tables(catalog, oid))
 }
 
-/// Returns the table references in the subqueries of ON CONFLICT and RETURNING.
+/// Returns whether a policy check of a write has a subquery.
+pub fn has_subquery_in_policy_checks(write: &Statement) -> bool {
+    let checks = match write {
+        Statement::Insert(insert) => &insert.checks,
+        Statement::Update(update) => &update.checks,
+        Statement::Merge(merge) => &merge.checks,
+        _ => return false,
+    };
+    checks.iter().any(|check| check.policy_event().is_some() && check.expr.any(crate::tree::Expr::is_subquery))
+}
+
+/// Returns the table references in the subqueries of policy checks, ON CONFLICT and RETURNING.
 pub fn relations_in_clauses(write: &mut Statement) -> BTreeSet<RelId> {
     let mut found = BTreeSet::new();
     write.visit_conflict_and_returning(&mut Sources(&mut |item| {

@@ -46,7 +46,7 @@ pub fn range_text(context: &EvalContext<'_>, types: &[TypeId], values: &[RangeVa
     format!("({})", values.iter().zip(types).map(one).collect::<Vec<_>>().join(", "))
 }
 
-fn bound_text(context: &EvalContext<'_>, Bound { spec, types, .. }: &Bound) -> String {
+pub(crate) fn bound_text(context: &EvalContext<'_>, Bound { spec, types, .. }: &Bound) -> String {
     match spec {
         BoundSpec::Default => "DEFAULT".to_owned(),
         BoundSpec::List(values) => {

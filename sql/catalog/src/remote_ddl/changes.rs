@@ -67,19 +67,22 @@ impl RemoteSchema<'_> {
         for kind in [PartKind::Reference, PartKind::Constraint, PartKind::Index] {
             changes.columns.extend(changed.iter().flat_map(|table| table.drops(before, kind)));
         }
+        changes.columns.extend(changed.iter().flat_map(|table| table.role_check_drops(before)));
+        changes.columns.extend(kept.iter().filter_map(|table| self.detachment_since(before, table)));
         if !gone.is_empty() {
             changes.columns.push(format!("DROP TABLE IF EXISTS {} CASCADE", gone.join(", ")));
         }
-        changes.columns.extend(self.types_since(before, &kept)?);
+        changes.columns.extend(self.dependencies_since(before, &kept)?);
         for table in &changed {
             changes.columns.extend(table.renames(before, self));
             table.columns(self, values, &mut changes);
             changes.columns.extend(table.storage(self));
         }
-        for references in [false, true] {
-            changes.rules.extend(changed.iter().flat_map(|table| table.additions(self, references)));
-        }
+        changes.rules.extend(changed.iter().flat_map(|table| table.additions(self, false)));
+        changes.rules.extend(changed.iter().flat_map(|table| self.attachments_since(before, table.was, table.is)));
+        changes.rules.extend(changed.iter().flat_map(|table| table.additions(self, true)));
         changes.rules.extend(kept.iter().filter_map(|table| self.capture_since(before, table)));
+        changes.rules.extend(self.unneeded_routines(before));
         changes.rules.extend(self.unneeded_types(before));
         let is_needed = !(changes.columns.is_empty() && changes.rules.is_empty())
             || self.catalog.extensions().any(|is| {
@@ -94,6 +97,7 @@ impl RemoteSchema<'_> {
     /// Returns the command that updates the rules by which the replica set captures a table's changes.
     fn capture_since(self, before: Self, table: &Arc<Table>) -> Option<String> {
         let action = match shard_option(self.catalog, table) {
+            _ if table.is_partitioned() => return None,
             same if same == shard_option(before.catalog, before.catalog.table(table.oid)?) => return None,
             Some(option) => format!("SET ({})", assignments(&[&option])),
             None => format!("RESET ({CAPTURE_OPTION})"),
@@ -112,6 +116,13 @@ impl Changed<'_> {
             _ => format!("ALTER TABLE {table} DROP CONSTRAINT IF EXISTS {} CASCADE", quote_ident(&part.name)),
         };
         self.old_parts.iter().filter(is_gone).map(drop).collect()
+    }
+
+    /// Returns the commands that drop role-dependent checks, which earlier releases created on replica sets.
+    fn role_check_drops(&self, before: RemoteSchema<'_>) -> Vec<String> {
+        let checks = self.was.checks.iter().filter(|check| super::depends_on_role(self.was, &check.expression));
+        let table = before.name(self.was);
+        checks.map(|own| format!("ALTER TABLE {table} DROP CONSTRAINT IF EXISTS {}", quote_ident(&own.name))).collect()
     }
 
     /// Returns the commands that rename the table, its constraints and its indexes.

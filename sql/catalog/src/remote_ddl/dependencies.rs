@@ -9,32 +9,17 @@ use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::user::{Attribute, Domain, DomainCheck, Form, Labels, UserType, is_named};
 use cairn_sql_types::{SqlError, Type, TypeId};
 
+use super::routines::Dependencies;
 use super::{RemoteSchema, literal, needs_coordinator};
 use crate::collation::Collation;
-use crate::schema::{IndexKey, Oid, Table};
+use crate::routine::Routine;
+use crate::schema::{Oid, Table};
 use crate::snapshot::Catalog;
 
 impl Catalog {
     /// Returns the user-defined types that these tables need, in dependency order.
     pub fn types_needed<'a>(&self, tables: impl IntoIterator<Item = &'a Arc<Table>>) -> Vec<Arc<UserType>> {
-        let mut found = Vec::new();
-        if self.user_types().next().is_none() {
-            return found;
-        }
-        for table in tables {
-            table.live_columns().for_each(|(_, column)| self.add_needed(column.declared().id, &mut found));
-            let keys = table.indexes.iter().flat_map(|index| &index.columns).filter_map(|column| match &column.key {
-                IndexKey::Expression(expression) => Some(&expression.text),
-                IndexKey::Column(_) => None,
-            });
-            let defaults = table.live_columns().filter_map(|(_, column)| column.default.as_ref());
-            let predicates = table.indexes.iter().filter_map(|index| index.predicate.as_ref());
-            for text in table.checks.iter().map(|check| &check.expression).chain(keys).chain(defaults).chain(predicates)
-            {
-                self.add_named(text, None, &mut found);
-            }
-        }
-        found
+        if self.user_types().next().is_none() { Vec::new() } else { Dependencies::of(self, tables).types }
     }
 
     /// Returns whether a type is or contains the row type of a table or view. Such a type cannot be created on other
@@ -46,7 +31,7 @@ impl Catalog {
             || made_of(&known).into_iter().any(|inner| self.needs_relation(inner))
     }
 
-    fn add_needed(&self, ty: TypeId, found: &mut Vec<Arc<UserType>>) {
+    pub(super) fn add_needed(&self, ty: TypeId, found: &mut Vec<Arc<UserType>>) {
         let ty = ty.element().unwrap_or(ty);
         let Some(known) = self.user_type(ty).filter(|_| found.iter().all(|other| other.id != ty)) else { return };
         // The constraints of two domains may name each other, so the type counts as found while it is visited.
@@ -62,11 +47,22 @@ impl Catalog {
     }
 
     /// Adds the types that stored SQL mentions, except the type `own` to which the text belongs.
-    fn add_named(&self, text: &str, own: Option<TypeId>, found: &mut Vec<Arc<UserType>>) {
+    pub(super) fn add_named(&self, text: &str, own: Option<TypeId>, found: &mut Vec<Arc<UserType>>) {
         let named = self.user_types().map(|ty| ty.id).filter(|ty| is_named(text, *ty) && Some(*ty) != own);
         let mut named: Vec<TypeId> = named.collect();
         named.sort_by_key(|ty| ty.object());
         named.into_iter().for_each(|ty| self.add_needed(ty, found));
+    }
+}
+
+/// Adds the types of a table's columns and expressions.
+pub(super) fn add_types_of(catalog: &Catalog, table: &Table, found: &mut Vec<Arc<UserType>>) {
+    table.live_columns().for_each(|(_, column)| catalog.add_needed(column.declared().id, found));
+    let checks = table.checks.iter().map(|check| &*check.expression);
+    let defaults = table.live_columns().filter_map(|(_, column)| column.default.as_deref());
+    let keys = table.partition_key().into_iter().flat_map(|key| key.expressions());
+    for text in checks.chain(table.indexes.iter().flat_map(|index| index.texts())).chain(defaults).chain(keys) {
+        catalog.add_named(text, None, found);
     }
 }
 
@@ -167,6 +163,31 @@ impl RemoteSchema<'_> {
 
     /// Builds the commands that create a type, replacing any leftover type of the same name.
     pub fn make_type(self, ty: &UserType) -> Vec<String> {
+        [self.make_bare_type(ty), self.domain_rules(None, ty)].concat()
+    }
+
+    /// Builds the commands that create types and routines. Routines may use the types, and domains the routines.
+    #[doc(hidden)]
+    pub fn make_dependencies(self, types: &[Arc<UserType>], routines: &[Arc<Routine>]) -> Vec<String> {
+        let mut commands = Vec::from_iter(types.iter().flat_map(|ty| self.make_bare_type(ty)));
+        commands.extend(routines.iter().flat_map(|routine| self.make_routine(routine)));
+        commands.extend(types.iter().flat_map(|ty| self.domain_rules(None, ty)));
+        commands
+    }
+
+    /// Builds the commands that give a new or changed domain its default and constraints.
+    fn domain_rules(self, was: Option<&Domain>, ty: &UserType) -> Vec<String> {
+        let Some(is) = ty.domain() else { return Vec::new() };
+        let bare = Domain { not_null: false, default: None, checks: Vec::new(), ..is.clone() };
+        let rules = self.new_rules(was.unwrap_or(&bare), is);
+        rules.iter().map(|rule| format!("ALTER DOMAIN {} {rule}", self.type_name(ty))).collect()
+    }
+
+    fn attribute_type(self, attribute: &Attribute) -> String {
+        self.type_text(declared(attribute), attribute.ty.said.collation.oid())
+    }
+
+    fn make_bare_type(self, ty: &UserType) -> Vec<String> {
         let name = self.type_name(ty);
         let mut commands = vec![self.provide_schema(Oid(ty.schema)), format!("DROP TYPE IF EXISTS {name} CASCADE")];
         match &ty.form {
@@ -175,9 +196,7 @@ impl RemoteSchema<'_> {
                 commands.push(format!("CREATE TYPE {name} AS ENUM ({})", labels.join(", ")));
             }
             Form::Composite(attributes) => {
-                let attribute = |own: &Attribute| {
-                    format!("{} {}", quote_ident(&own.name), self.type_text(declared(own), own.ty.said.collation.oid()))
-                };
+                let attribute = |own: &Attribute| format!("{} {}", quote_ident(&own.name), self.attribute_type(own));
                 let attributes: Vec<String> = attributes.iter().map(attribute).collect();
                 commands.push(format!("CREATE TYPE {name} AS ({})", attributes.join(", ")));
             }
@@ -185,8 +204,6 @@ impl RemoteSchema<'_> {
                 let base = domain.parent.map_or(domain.base, Type::plain);
                 let collation = Some(domain.collation).filter(|collation| *collation != 0);
                 commands.push(format!("CREATE DOMAIN {name} AS {}", self.type_text(base, collation)));
-                let bare = Domain { not_null: false, default: None, checks: Vec::new(), ..domain.clone() };
-                commands.extend(self.new_rules(&bare, domain).iter().map(|rule| format!("ALTER DOMAIN {name} {rule}")));
             }
         }
         commands
@@ -203,17 +220,20 @@ impl RemoteSchema<'_> {
         needed
     }
 
-    /// Builds the commands that create or alter the types that these tables need.
-    pub(super) fn types_since(self, before: Self, tables: &[&Arc<Table>]) -> Result<Vec<String>, SqlError> {
+    /// Builds the commands that create or alter the types and routines that these tables need.
+    pub(super) fn dependencies_since(self, before: Self, tables: &[&Arc<Table>]) -> Result<Vec<String>, SqlError> {
         let there = before.catalog.types_needed(before.tables());
-        let mut commands = Vec::new();
-        for is in self.catalog.types_needed(tables.iter().copied()) {
-            match there.iter().find(|was| was.id == is.id) {
-                Some(was) => commands.extend(self.type_since(before, was, &is)?),
-                None => commands.extend(self.make_type(&is)),
+        let needed = Dependencies::of(self.catalog, tables.iter().copied());
+        let (mut commands, mut rules) = (Vec::new(), Vec::new());
+        for is in &needed.types {
+            let was = there.iter().find(|was| was.id == is.id);
+            match was {
+                Some(was) => commands.extend(self.type_since(before, was, is)?),
+                None => commands.extend(self.make_bare_type(is)),
             }
+            rules.extend(self.domain_rules(was.and_then(|was| was.domain()), is));
         }
-        Ok(commands)
+        Ok([commands, self.routines_since(before, &needed.routines), rules].concat())
     }
 
     /// Builds the commands that drop the types that no table on the replica set needs any more.
@@ -237,22 +257,33 @@ impl RemoteSchema<'_> {
                 quote_ident(&is.name)
             ));
         }
-        let (word, actions) = match (&was.form, &is.form) {
-            (Form::Enum(was), Form::Enum(is)) => ("TYPE", new_labels(was, is)),
-            (Form::Domain(was), Form::Domain(is)) => ("DOMAIN", self.new_rules(was, is)),
-            (Form::Composite(old), Form::Composite(new)) if old.iter().map(declared).eq(new.iter().map(declared)) => {
-                let rename = |(old, new): (&Attribute, &Attribute)| {
-                    format!("RENAME ATTRIBUTE {} TO {}", quote_ident(&old.name), quote_ident(&new.name))
-                };
-                ("TYPE", old.iter().zip(new).filter(|(old, new)| old.name != new.name).map(rename).collect())
-            }
-            _ => {
-                let what = format!("changing the attributes of type {}, which remote tables use,", is.name);
-                return Err(SqlError::unsupported(what));
-            }
+        let actions = match (&was.form, &is.form) {
+            (Form::Enum(was), Form::Enum(is)) => new_labels(was, is),
+            (Form::Domain(_), Form::Domain(_)) => Vec::new(),
+            (Form::Composite(was), Form::Composite(is)) => self.new_attributes(was, is),
+            _ => return Err(SqlError::internal(format!("type {} has changed its kind", is.name))),
         };
-        commands.extend(actions.iter().map(|action| format!("ALTER {word} {name} {action}")));
+        commands.extend(actions.iter().map(|action| format!("ALTER TYPE {name} {action}")));
         Ok(commands)
+    }
+
+    /// Returns the ALTER TYPE actions that turn the attributes `was` into `is`.
+    fn new_attributes(self, was: &[Attribute], is: &[Attribute]) -> Vec<String> {
+        let name = |attribute: &Attribute| quote_ident(&attribute.name);
+        if was.iter().map(declared).eq(is.iter().map(declared)) {
+            let renamed = was.iter().zip(is).filter(|(old, new)| old.name != new.name);
+            return renamed.map(|(old, new)| format!("RENAME ATTRIBUTE {} TO {}", name(old), name(new))).collect();
+        }
+        let (mut rest, mut actions) = (is.iter().peekable(), Vec::new());
+        for old in was {
+            match rest.next_if(|new| new.name == old.name) {
+                Some(new) if declared(new) == declared(old) => {}
+                Some(new) => actions.push(format!("ALTER ATTRIBUTE {} TYPE {}", name(new), self.attribute_type(new))),
+                None => actions.push(format!("DROP ATTRIBUTE {}", name(old))),
+            }
+        }
+        actions.extend(rest.map(|new| format!("ADD ATTRIBUTE {} {}", name(new), self.attribute_type(new))));
+        actions
     }
 
     /// Returns the ALTER DOMAIN actions that turn `was` into `is`.

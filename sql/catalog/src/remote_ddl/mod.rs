@@ -8,10 +8,13 @@
 //! ```
 //!
 //! A replica set receives only what it needs to store rows and run statements on them. Sequences, triggers, privileges,
-//! comments and cross-shard foreign keys exist only on the coordinator. All generated names are schema-qualified.
+//! policies, comments, cross-shard foreign keys and the checks of [`Table::has_coordinator_checks`] exist only on the
+//! coordinator. All generated names are schema-qualified.
 
 mod changes;
 mod dependencies;
+mod partitions;
+mod routines;
 
 use std::sync::Arc;
 
@@ -19,6 +22,8 @@ use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{Type, type_name};
 
 pub use self::changes::{Changes, InitialValue};
+#[doc(hidden)]
+pub use self::routines::depends_on_role;
 use crate::check_text::uses;
 use crate::functions::definition::{check_definition, deferral_words, foreign_definition, key_definition};
 use crate::functions::index_definition::{column_list, exclusion_definition, index_definition};
@@ -64,31 +69,6 @@ impl Table {
     }
 }
 
-impl Catalog {
-    /// Fails with 0A000 if a remote replica set would have to evaluate a user-defined function to store this table.
-    pub fn check_storable_remotely(&self, table: &Table) -> Result<(), cairn_sql_types::SqlError> {
-        let generated = table.live_columns().filter(|(_, column)| column.generated);
-        let texts = generated.filter_map(|(_, column)| column.default.as_deref());
-        let mut called: Vec<Oid> =
-            texts.chain(table.checks.iter().map(|check| &*check.expression)).flat_map(called_routines).collect();
-        called.extend(table.indexes.iter().flat_map(|index| index.called_routines()));
-        for ty in self.types_needed([&Arc::new(table.clone())]) {
-            let Some(domain) = ty.domain() else { continue };
-            let texts = domain.checks.iter().map(|check| &check.expression).chain(&domain.default);
-            called.extend(texts.flat_map(|text| called_routines(text)));
-        }
-        match called.first().and_then(|oid| self.routine(*oid)) {
-            None => Ok(()),
-            Some(routine) => {
-                let what =
-                    format!("calling function {} in the definition of remote table \"{}\"", routine.name, table.name);
-                Err(cairn_sql_types::SqlError::unsupported(what)
-                    .detail("Only column defaults and triggers of a remote table can call user-defined functions."))
-            }
-        }
-    }
-}
-
 impl Column {
     /// Returns whether the column's default calls a user-defined function.
     pub fn default_calls_routine(&self) -> bool {
@@ -111,7 +91,7 @@ impl<'a> RemoteSchema<'a> {
         self.catalog.tables().filter(move |table| table.is_on(self.cluster))
     }
 
-    /// Builds a CREATE TABLE statement with the columns only.
+    /// Builds a CREATE TABLE statement with only the columns and the partition key.
     pub fn create(self, table: &Table) -> String {
         let column = |(_, column): (usize, &Column)| {
             let not_null = if column.not_null { " NOT NULL" } else { "" };
@@ -119,6 +99,9 @@ impl<'a> RemoteSchema<'a> {
         };
         let columns: Vec<String> = table.live_columns().map(column).collect();
         let unlogged = if table.kind == TableKind::Unlogged { "UNLOGGED " } else { "" };
+        if let Some(key) = self.partition_key(table) {
+            return format!("CREATE {unlogged}TABLE {} ({}) PARTITION BY {key}", self.name(table), columns.join(", "));
+        }
         let capture = crate::capture_rules::shard_option(self.catalog, &Arc::new(table.clone()));
         let options = match engine_options(table).into_iter().chain(&capture).collect::<Vec<_>>().as_slice() {
             [] => String::new(),
@@ -173,7 +156,10 @@ impl<'a> RemoteSchema<'a> {
 
     /// Formats a column definition with this default.
     fn column(self, column: &Column, default: Option<&str>) -> String {
-        let value = match default.filter(|default| !needs_coordinator(default)).map(|default| self.text(default)) {
+        let value = match default
+            .filter(|default| column.generated || !needs_coordinator(default))
+            .map(|default| self.text(default))
+        {
             Some(value) if column.generated => format!(" GENERATED ALWAYS AS ({value}) STORED"),
             Some(value) => format!(" DEFAULT ({value})"),
             None => String::new(),
@@ -211,11 +197,12 @@ impl<'a> RemoteSchema<'a> {
             let kind = if index.constraint.is_some() { PartKind::Constraint } else { PartKind::Index };
             parts.push(part(index.constraint.unwrap_or(index.oid), &index.name, kind, text));
         }
-        for check in &table.checks {
+        for check in table.checks.iter().filter(|check| !table.is_coordinator_check(check)) {
             let own = part(check.oid, &check.name, PartKind::Constraint, check_definition(check, false));
             parts.push(Part { not_valid: check.not_valid, ..own });
         }
-        for key in table.foreign_keys.iter().filter(|key| !key.apart) {
+        // Each partition has its own copy of a foreign key.
+        for key in table.foreign_keys.iter().filter(|key| !key.apart && !table.is_partitioned()) {
             let target = self.catalog.table(key.target);
             let Some(target) = target.filter(|target| target.is_on(self.cluster) || comes(target.oid)) else {
                 continue;

@@ -47,7 +47,9 @@ impl Insertion {
                 !table.clusters.is_empty() && triggers.iter().all(|own| own.row && !own.has_transition_tables());
             return Self::AtEnd { rows: Vec::new(), bytes: 0, in_parts };
         }
-        if !triggers.is_empty() || table.has_instead_triggers() || plan.calls_routines() {
+        let has_checks =
+            table.has_coordinator_checks() || catalog.descendants(table).iter().any(|own| own.has_coordinator_checks());
+        if has_checks || !triggers.is_empty() || table.has_instead_triggers() || plan.calls_routines() {
             Self::ByBatch
         } else {
             Self::Direct

@@ -24,7 +24,7 @@ impl DdlContext<'_> {
     /// Executes one action of ALTER TABLE.
     pub(crate) fn alter_table(&mut self, oid: Oid, action: &AlterTable) -> DdlResult {
         let table = self.table(oid)?;
-        match table.is_in_partition_tree() {
+        match table.is_in_partition_tree() && !self.is_participant {
             true => self.alter_in_tree(&table, action)?,
             false => self.alter(&table, action)?,
         }
@@ -294,7 +294,8 @@ impl DdlContext<'_> {
     /// Shards a table on a single replica set by its primary key, unless a constraint requires its rows to stay
     /// together.
     fn shard_by_primary_key(&mut self, table: &Table) -> Result<(), Stop> {
-        if !can_shard_by(table.primary_key(), table.indexes.iter().map(|index| &**index)) {
+        // The coordinator moves a partition tree as a whole, when it propagates the statement.
+        if table.is_partitioned() || !can_shard_by(table.primary_key(), table.indexes.iter().map(|index| &**index)) {
             return Ok(());
         }
         let distribution = Distribution::By(table.primary_key().to_vec());

@@ -134,6 +134,8 @@ async fn try_catalog_changes(
             match task {
                 Task::Check { .. } | Task::CheckForeignKey { .. } | Task::CheckPartition { .. }
                     if backend.settings.is_restoring() => {}
+                // Remote rows are checked when the change is propagated.
+                Task::Check { table, .. } if !table.clusters.is_empty() => {}
                 Task::Check { table, check } if called_routines(&check.expression).next().is_some() => {
                     all.checks.push((table.oid, check.oid));
                 }
@@ -169,6 +171,7 @@ pub(crate) fn try_catalog_change(
     change: impl Fn(&mut DdlContext<'_>) -> DdlResult,
 ) -> Result<(ChangeResult, Vec<Task>), Stop> {
     let temporary_schema = backend.temporary_schema();
+    let is_participant = backend.is_participant();
     let had_temporary = backend.temporary_objects().is_some();
     let (core, base, bind) = (backend.core.clone(), backend.catalog(), backend.bind_settings());
     let (changed, (new_counters, copied_counters), tasks, mut catalog) = backend.run_ddl_step(&base, |data| {
@@ -186,6 +189,7 @@ pub(crate) fn try_catalog_change(
             changed_relations: Vec::new(),
             bind: &bind,
             has_outdated_replica: core.has_outdated_replica.get().is_some_and(|test| test()),
+            is_participant,
             notices: Vec::new(),
             sequences: Vec::new(),
             temporary_schema,
@@ -205,14 +209,11 @@ pub(crate) fn try_catalog_change(
             edit.into_catalog(),
         ))
     })?;
-    if core.has_remote_tiers() {
-        super::policy::check_secured_tables_local(&catalog)?;
-    }
     if !temporary {
         sources::follow_ddl(backend, &base, &catalog)?;
     }
     if core.has_remote_tiers() && catalog.routines().next().is_some() {
-        let mut remote = catalog.tables().filter(|table| !table.clusters.is_empty() || !table.copies.is_empty());
+        let mut remote = catalog.tables().filter(|table| !table.clusters.is_empty());
         remote.try_for_each(|table| catalog.check_storable_remotely(table))?;
     }
     let mut sequences = core.sequences.borrow_mut();

@@ -172,9 +172,6 @@ impl DdlContext<'_> {
 
     pub(crate) fn new_foreign_key(&mut self, new: &NewForeignKey, table: &Table) -> Result<ForeignKey, Stop> {
         let target = new.target.as_deref().unwrap_or(table);
-        if target.is_in_partition_tree() && !table.clusters.is_empty() {
-            return Err(super::partition::distributed_partitions());
-        }
         let key = ForeignKey {
             oid: self.edit.new_oid().map_err(stop_from_catalog_error)?,
             name: new.name.as_str().into(),

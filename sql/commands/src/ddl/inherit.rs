@@ -60,6 +60,9 @@ impl DdlContext<'_> {
 
     /// Updates one partition, and then its own partitions.
     pub(crate) fn inherit(&mut self, parent: &Arc<Table>, before: Option<&Table>, partition: Oid) -> Result<(), Stop> {
+        if self.is_participant {
+            return Ok(());
+        }
         let old = self.table(partition)?;
         let (map, is_new) = (ColumnMap::new(parent, &old), |oid| before.is_none_or(|before| !has_object(before, oid)));
         for (own, _) in
@@ -124,6 +127,9 @@ impl DdlContext<'_> {
         let (Some(of), Some(parent)) = (table.parent_object(own), self.catalog().ancestors(table).next()) else {
             return Ok(());
         };
+        if self.is_participant {
+            return Ok(());
+        }
         let describe = |table: &Table, oid: Oid| match table.triggers.iter().find(|trigger| trigger.oid() == oid) {
             Some(trigger) => format!("trigger {} on {}", trigger.name, self.describe_relation(table.oid)),
             None => self.describe_relation(oid),
@@ -240,12 +246,15 @@ fn inherit_foreign_key(
     let table = ddl.table(partition)?;
     let mut changed = (*table).clone();
     let (columns, set_on_delete) = (map.positions(&key.columns), map.positions(&key.set_on_delete));
-    let wanted = ForeignKey { columns, set_on_delete, ..key.clone() };
+    // A shard receives the rows of each partition separately, so it would check references within the tree too early.
+    let is_within_tree = ddl.catalog().ancestors(&table).any(|ancestor| ancestor.oid == key.target);
+    let apart = key.apart || is_within_tree && !table.clusters.is_empty();
+    let wanted = ForeignKey { columns, set_on_delete, apart, ..key.clone() };
     let like = |own: &ForeignKey| ForeignKey { oid: own.oid, name: own.name.clone(), ..wanted.clone() };
     let attached = table.attached_object(key.oid);
     let fits = |own: &&mut ForeignKey| match attached {
         Some(oid) => own.oid == oid,
-        None => table.parent_object(own.oid).is_none() && **own == like(own),
+        None => table.parent_object(own.oid).is_none() && **own == ForeignKey { apart: own.apart, ..like(own) },
     };
     if let Some(own) = changed.foreign_keys.iter_mut().find(fits) {
         *own = like(own);

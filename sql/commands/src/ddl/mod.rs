@@ -65,6 +65,8 @@ use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::Wait;
 
+#[doc(hidden)]
+pub use self::row_calls::validate_check;
 use crate::capture::CapturedDdl;
 use crate::large_object;
 
@@ -85,6 +87,8 @@ pub struct DdlContext<'a> {
     pub(crate) bind: &'a BindSettings,
     /// Whether a replica runs a release that cannot read key format 2.
     pub(crate) has_outdated_replica: bool,
+    /// Whether a coordinator sent the statement. It changes each table of a partition tree separately.
+    pub(crate) is_participant: bool,
     pub(crate) notices: Vec<SqlError>,
     /// Altered, restarted or dropped sequences, each with the OID of its previous counter. They are finalized at
     /// commit.

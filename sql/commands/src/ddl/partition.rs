@@ -8,7 +8,7 @@ use cairn_sql_binder::partition::{NewPartitioning, PartitionAction};
 use cairn_sql_binder::tree::Expr;
 use cairn_sql_catalog::functions::partition::range_text;
 use cairn_sql_catalog::partition::{Bound, BoundSpec, LEVELS_MAX, PartitionOf};
-use cairn_sql_catalog::schema::{Distribution, Table};
+use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_short::ddl::Task;
 use cairn_sql_short::{Stop, eval_constant};
@@ -79,14 +79,6 @@ fn refusal(state: SqlState, message: impl Into<String>) -> Stop {
 
 /// Raises an error unless the definition of a table in a partition tree can be enforced partition by partition.
 pub(crate) fn check_definition(catalog: &Catalog, table: &Table) -> Result<(), Stop> {
-    let targets = table.foreign_keys.iter().map(|key| key.target);
-    let related = table.referenced_by.iter().map(|(other, _)| *other).chain(targets);
-    if table.distribution == Distribution::Globally
-        || !table.clusters.is_empty()
-        || related.filter_map(|oid| catalog.table(oid)).any(|other| !other.clusters.is_empty())
-    {
-        return Err(distributed_partitions());
-    }
     let name = &table.name;
     if table.triggers.iter().any(|trigger| trigger.row && trigger.has_transition_tables()) {
         let message = "ROW triggers with transition tables are not supported on partitioned tables or partitions";
@@ -135,14 +127,6 @@ pub(crate) fn check_definition(catalog: &Catalog, table: &Table) -> Result<(), S
         return Err(error.into());
     }
     Ok(())
-}
-
-/// Returns 0A000 for partitions in combination with remote or global tables.
-pub(crate) fn distributed_partitions() -> Stop {
-    SqlError::unsupported(
-        "a partitioned table or partition that is distributed, or shares a foreign key with such a table,",
-    )
-    .into()
 }
 
 /// Checks that a table has exactly the columns and at least the CHECK constraints of the parent.
@@ -238,6 +222,10 @@ impl DdlContext<'_> {
                 changed.layout = Table::layout_of(&changed.columns);
             }
             false => check_same_columns(&parent, &table)?,
+        }
+        // The coordinator has moved a remote table beforehand. Without other replica sets, only the labels can differ.
+        if !table.is_placed_like(&parent) && !(table.clusters.is_empty() && parent.clusters.is_empty()) {
+            return Err(refusal(SqlState::SERIALIZATION_FAILURE, "table was moved while it was being attached"));
         }
         let default = self.catalog().partition_bounds(&parent).and_then(|bounds| bounds.default_partition());
         changed.partitioning.parent = Some(Arc::new(PartitionOf { parent: parent.oid, bound, inherited: Vec::new() }));

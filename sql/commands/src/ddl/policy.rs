@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use cairn_sql_binder::Binder;
 use cairn_sql_binder::ddl::PolicyChange;
+use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::comment::class;
 use cairn_sql_catalog::policy::{Policy, PolicyCondition, RowSecurity};
 use cairn_sql_catalog::schema::{Relation, Table};
-use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_short::Stop;
 use cairn_sql_types::SqlError;
 
@@ -118,14 +118,5 @@ impl DdlContext<'_> {
         let Some((_, detail)) = found.found.into_iter().next() else { return Ok(()) };
         let message = "cannot alter type of a column used in a policy definition";
         Err(SqlError::unsupported_message(message).detail(detail).into())
-    }
-}
-
-/// Fails with 0A000 if a table with row-level security is in another tier, which would not enforce it.
-pub(crate) fn check_secured_tables_local(catalog: &Catalog) -> Result<(), SqlError> {
-    let secured = catalog.all_acls().filter(|entry| !entry.row_security.is_unused());
-    match secured.filter_map(|entry| catalog.table(entry.subject().1)).all(|table| table.clusters.is_empty()) {
-        true => Ok(()),
-        false => Err(SqlError::unsupported("row-level security on a table in another tier")),
     }
 }

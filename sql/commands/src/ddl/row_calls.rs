@@ -11,6 +11,7 @@ use cairn_sql_catalog::schema::Table;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::execute::stages;
 use cairn_sql_exec::failure::{Failure, txn_error};
+use cairn_sql_exec::plan::prepare;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_types::functions::record;
 use cairn_sql_types::kernel::Volatility;
@@ -88,7 +89,7 @@ fn select(value: Expr, table: Option<&Arc<Table>>) -> Query {
 }
 
 /// Raises 23514 if a row violates a CHECK constraint that the statement has added.
-pub(super) async fn validate_check(
+pub async fn validate_check(
     backend: &mut Backend,
     table: Oid,
     check: Oid,
@@ -106,7 +107,14 @@ pub(super) async fn validate_check(
     }
     let text =
         format!("SELECT 1 FROM {} WHERE NOT ({}) LIMIT 1", backend.qualified_table_name(table), check.expression);
-    if run_internal(backend, &text, &[], &[], deadline).await?.is_empty() {
+    let violations = if table.clusters.is_empty() {
+        run_internal(backend, &text, &[], &[], deadline).await?
+    } else {
+        let prepared = prepare::prepare_one(backend, &text, &[])?;
+        let query = prepared.query().cloned().ok_or_else(|| SqlError::internal("validation query is not a query"))?;
+        Box::pin(stages::run_distributed_query(backend, query, &prepared, &[], deadline)).await?
+    };
+    if violations.is_empty() {
         return Ok(());
     }
     let message = format!("check constraint \"{}\" of relation \"{}\" is violated by some row", check.name, table.name);

@@ -15,6 +15,7 @@ use cairn_sql_binder::TableUse;
 use cairn_sql_binder::tree::{ConflictAction, Statement};
 use cairn_sql_catalog::schema::{ForeignKey, Relation, Table};
 use cairn_sql_catalog::sharding::GLOBAL_INDEX_SCHEMA;
+use cairn_sql_catalog::trigger::Event;
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::failure::{Failure, txn_error};
@@ -22,6 +23,7 @@ use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::transaction::locks;
 use cairn_sql_router::sharding::{distribution_columns, set_for_key};
 use cairn_sql_short::distributed::UniqueKey;
+use cairn_sql_short::distributed::keys::{affected_keys, referenced_columns};
 use cairn_sql_short::distributed::request::Enforcement;
 use cairn_sql_types::io::receive_from_peer;
 use cairn_sql_types::{Datum, SqlError};
@@ -129,9 +131,11 @@ impl CrossShardConstraints {
             table.spread.is_some()
                 || table.foreign_keys.iter().any(|key| key.apart)
                 || table.referenced_by.iter().any(is_apart)
+                || table.partition_of().is_some()
         };
         for table in catalog.tables().filter(has_some) {
-            if let Some(table_constraints) = TableConstraints::of(table, catalog, version.1 == Some(table.oid)) {
+            let moves = catalog.ancestors(table).chain([table]).any(|own| version.1 == Some(own.oid));
+            if let Some(table_constraints) = TableConstraints::of(table, catalog, moves) {
                 tables.insert(table.oid, Rc::new(table_constraints));
             }
         }
@@ -141,8 +145,14 @@ impl CrossShardConstraints {
             known = affected.len();
             let own = catalog.tables().filter(|table| affected.contains(&table.oid));
             let targets: Vec<Oid> = own.flat_map(|table| &table.foreign_keys).map(|key| key.target).collect();
+            let partitions =
+                targets.iter().filter_map(|oid| catalog.table(*oid)).flat_map(|own| catalog.descendants(own));
+            affected.extend(partitions.map(|own| own.oid));
             affected.extend(targets);
         }
+        let ancestors = affected.iter().filter_map(|oid| catalog.table(*oid)).flat_map(|own| catalog.ancestors(own));
+        let ancestors = Vec::from_iter(ancestors.map(|own| own.oid));
+        affected.extend(ancestors);
         Self { version, tables, affected_tables: affected }
     }
 
@@ -164,7 +174,11 @@ impl CrossShardConstraints {
         };
         let own = self.tables.get(&table.oid);
         let checks_new_rows = own.is_some_and(|own| !own.global_indexes.is_empty() || !own.parents.is_empty());
-        if prepared.may_have_stages() || !table.triggers.is_empty() || inserts && checks_new_rows {
+        if prepared.may_have_stages()
+            || table.is_in_partition_tree()
+            || !table.triggers.is_empty()
+            || inserts && checks_new_rows
+        {
             return false;
         }
         let children = || table.referenced_by.iter().filter_map(|(child, _)| catalog.table(*child));
@@ -197,10 +211,25 @@ impl CrossShardConstraints {
     }
 }
 
+/// Restates foreign keys between the tables that store rows. A key to an ancestor of `table` becomes a key to `table`,
+/// and the keys of partitioned tables are left to their partitions.
+fn keys_to_rows(
+    catalog: &Catalog,
+    table: &Table,
+    mut keys: Vec<(Arc<Table>, ForeignKey)>,
+) -> Vec<(Arc<Table>, ForeignKey)> {
+    keys.retain(|(child, _)| !child.is_partitioned());
+    for (_, key) in &mut keys {
+        (key.target_columns, key.target) = (referenced_columns(catalog, table, key), table.oid);
+    }
+    keys
+}
+
 impl TableConstraints {
     /// Returns the constraints that consist of these references to a table. Those from the table itself have two sides.
-    pub(crate) fn of_keys(table: &Arc<Table>, children: Vec<(Arc<Table>, ForeignKey)>) -> Self {
+    pub(crate) fn of_keys(catalog: &Catalog, table: &Arc<Table>, children: Vec<(Arc<Table>, ForeignKey)>) -> Self {
         let parents = children.iter().filter(|(child, _)| child.oid == table.oid).map(|(_, key)| key.clone()).collect();
+        let children = keys_to_rows(catalog, table, children);
         Self { table: table.clone(), columns: Vec::new(), global_indexes: Vec::new(), parents, children }
     }
 
@@ -219,15 +248,13 @@ impl TableConstraints {
             Some(_) => UniqueKey::all(table, catalog).into_iter().filter_map(key).collect(),
             None => Vec::new(),
         };
-        let is_watched = |table: &Table| !table.references_off;
+        let is_watched = |table: &Table| !(table.references_off || table.is_partitioned());
         let parents = table.foreign_keys.iter().filter(|key| key.apart && is_watched(table)).cloned();
-        let child = |(child, key): &(Oid, Oid)| {
-            let child = catalog.table(*child)?;
-            let key = child.foreign_keys.iter().find(|own| own.oid == *key && own.apart)?;
-            Some((child.clone(), key.clone()))
-        };
-        let children = table.referenced_by.iter().filter_map(child).filter(|_| is_watched(table));
-        let (parents, children): (Vec<ForeignKey>, Vec<_>) = (parents.collect(), children.collect());
+        let (parents, mut children): (Vec<ForeignKey>, _) = (parents.collect(), Vec::new());
+        if is_watched(table) {
+            let keys = affected_keys(catalog, table, Event::Delete, &[]).into_iter().filter(|(_, key)| key.apart);
+            children = keys_to_rows(catalog, table, keys.map(|(child, key)| (child.clone(), key.clone())).collect());
+        }
         let matters = |column: &usize| {
             (table.spread.is_some() && distribution_columns(table).contains(column))
                 || keys.iter().any(|(key, _)| key.depends_on(*column))

@@ -14,6 +14,7 @@ use std::time::Instant;
 
 use cairn_base::key::{KeyOrder, KeyWriter};
 use cairn_sql_binder::ddl::{AlterTable, Ddl};
+use cairn_sql_binder::partition::PartitionAction;
 use cairn_sql_binder::utility::IsolationLevel;
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::{ForeignAction, ForeignKey, Table};
@@ -288,18 +289,16 @@ async fn missing_parents(
         }
         return Ok(missing);
     }
-    let mut by_set: BTreeMap<usize, Vec<Vec<Datum>>> = BTreeMap::new();
+    let mut by_set: BTreeMap<Option<usize>, Vec<Vec<Datum>>> = BTreeMap::new();
     for (_, values) in there.values() {
         let value_of =
             |column: &usize| key.target_columns.iter().position(|own| own == column).map(|at| values[at].clone());
         let set = match target.spread {
-            None => 0,
+            None => Some(0),
+            // Without the distribution key, a partitioned table is searched on all its replica sets.
             Some(_) => {
                 let place: Option<Vec<Datum>> = distribution_columns(&target).iter().map(value_of).collect();
-                set_for_values(
-                    &target,
-                    &place.ok_or_else(|| SqlError::internal("referenced key has no global unique index"))?,
-                )?
+                place.map(|place| set_for_values(&target, &place)).transpose()?
             }
         };
         by_set.entry(set).or_default().push(values.clone());
@@ -312,9 +311,7 @@ async fn missing_parents(
                 backend.qualified_table_name(&target),
                 parameter_rows(rows.len(), count, 0)
             );
-            for found in
-                run_foreign_key_query(backend, &target, Some(set), &text, &types, rows, &types, deadline).await?
-            {
+            for found in run_foreign_key_query(backend, &target, set, &text, &types, rows, &types, deadline).await? {
                 if let Some((own, _)) = there.get(&encode_columns(&target, &key.target_columns, &found)?) {
                     missing.remove(*own);
                 }
@@ -434,7 +431,8 @@ async fn check_no_children(
     Err(still_referenced_error(backend, (table, changes), &values, child, key)?.into())
 }
 
-/// Validates existing rows against the cross-shard foreign keys that an ALTER TABLE adds, validates or retypes.
+/// Validates existing rows against the cross-shard foreign keys that an ALTER TABLE adds, validates or retypes,
+/// or whose tables gain or lose a partition.
 pub(crate) async fn validate_new_foreign_keys(
     backend: &mut Backend,
     ddl: &Ddl,
@@ -446,8 +444,16 @@ pub(crate) async fn validate_new_foreign_keys(
     }
     let catalog = backend.catalog();
     let Some(altered) = catalog.table(table.oid) else { return Ok(()) };
+    let path = Vec::from_iter(catalog.ancestors(altered).chain([altered]));
     let is_asked = |own: &Table, key: &ForeignKey, action: &AlterTable| match action {
-        AlterTable::AddForeignKey(new) => own.oid == altered.oid && *new.name == *key.name,
+        AlterTable::Partition(PartitionAction::Attach(new, _)) => own.oid == new.oid,
+        AlterTable::Partition(PartitionAction::Detach { .. }) => path.iter().any(|own| own.oid == key.target),
+        AlterTable::AddForeignKey(_) if own.is_partitioned() => false,
+        AlterTable::AddForeignKey(new) if own.oid != altered.oid => {
+            let declared = altered.foreign_keys.iter().find(|own| *own.name == *new.name);
+            declared.is_some_and(|declared| catalog.inherited_object(own, declared.oid) == Some(key.oid))
+        }
+        AlterTable::AddForeignKey(new) => *new.name == *key.name,
         AlterTable::ValidateConstraint { name } => own.oid == altered.oid && **name == *key.name,
         AlterTable::SetTypes { columns, .. } => columns.iter().filter(|new| !new.keeps).any(|new| {
             own.oid == altered.oid && key.columns.contains(&new.column)
@@ -455,7 +461,8 @@ pub(crate) async fn validate_new_foreign_keys(
         }),
         _ => false,
     };
-    let others: BTreeSet<Oid> = altered.referenced_by.iter().map(|(other, _)| *other).chain([altered.oid]).collect();
+    let mut others = BTreeSet::from_iter(path.iter().flat_map(|own| &own.referenced_by).map(|(other, _)| *other));
+    others.extend(catalog.descendants(altered).into_iter().chain([altered]).map(|own| own.oid));
     let tables = others.into_iter().filter_map(|other| catalog.table(other));
     let keys = tables.flat_map(|table| table.foreign_keys.iter().map(move |key| (table, key)));
     let keys = keys.filter(|(table, key)| {
@@ -498,7 +505,7 @@ pub(crate) async fn validate_new_foreign_keys(
         };
         match TableLocation::of_table(table) {
             None => {
-                let rows = internal::run_internal(backend, &query, &[], &[], deadline).await?;
+                let rows = internal::run_unrestricted(backend, &query, &[], &[], deadline).await?;
                 check(backend, rows).await?;
             }
             Some(location) => {
@@ -531,10 +538,7 @@ async fn run_foreign_key_query(
         backend.remote_state.get_mut().captures_locally = true;
         let (types, values): (Vec<TypeId>, Vec<Datum>) = all_types.zip(rows.iter().flatten().cloned()).unzip();
         let _owner = RoleSwitch::for_action(backend, table);
-        backend.binds_as_owner = true;
-        let found = Box::pin(internal::run_internal(backend, text, &types, &values, deadline)).await;
-        backend.binds_as_owner = false;
-        return found;
+        return Box::pin(internal::run_unrestricted(backend, text, &types, &values, deadline)).await;
     };
     let values = results::encode_values(backend, all_types.zip(rows.iter().flatten()))?;
     let mut found = Vec::new();

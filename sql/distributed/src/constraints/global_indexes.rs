@@ -26,7 +26,8 @@ use crate::transaction::coordinator;
 
 /// Returns the unique keys of a table that need a global index, because duplicates could be on different replica sets.
 fn keys_needing_global_index(table: &Arc<Table>, backend: &Backend) -> Result<Vec<UniqueKey>, SqlError> {
-    if table.spread.is_none() {
+    // A unique key contains the partition key, so each partition has its own index.
+    if table.spread.is_none() || table.is_partitioned() {
         return Ok(Vec::new());
     }
     let by = distribution_columns(table);

@@ -47,8 +47,15 @@ pub(crate) async fn scan_local_in_batches(
     deadline: Option<Instant>,
     mut work: impl AsyncFnMut(&mut Backend, Vec<Vec<Datum>>) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let prepared = prepare::prepare_one(backend, query, &[])?;
-    let prepared = locks::lock_local_tables(backend, prepared, deadline).await?;
+    // Policies must not hide rows from a copy of the table.
+    let outer = std::mem::replace(&mut backend.binds_as_owner, true);
+    let bind = async {
+        let prepared = prepare::prepare_one(backend, query, &[])?;
+        locks::lock_local_tables(backend, prepared, deadline).await
+    };
+    let prepared = bind.await;
+    backend.binds_as_owner = outer;
+    let prepared = prepared?;
     let running = select::start_analytics(backend, &prepared, &[], deadline).await?;
     let mut held = PendingRows { more: Some(suspended::suspend_query(backend, running)), ..PendingRows::default() };
     let mut rows = Vec::new();

@@ -10,7 +10,7 @@
 use std::rc::Rc;
 use std::time::Instant;
 
-use cairn_sql_binder::remote::writes::relations_in_clauses;
+use cairn_sql_binder::remote::writes::{has_subquery_in_policy_checks, relations_in_clauses};
 use cairn_sql_binder::tree::{ConflictAction, Expr, InsertSource, Statement};
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::schema::Table;
@@ -22,16 +22,17 @@ use cairn_sql_exec::execute::{locality, remote_routines};
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepare;
 use cairn_sql_exec::plan::prepared::Prepared;
-use cairn_sql_short::distributed::keys::{action_event, needs_operator};
+use cairn_sql_short::distributed::keys::{action_event, may_move_linked_rows, needs_operator};
 use cairn_sql_types::{Datum, SqlError};
 
 use crate::dml::targets;
 use crate::query::gather;
 
-/// Returns whether a statement has referential actions that a shard must not start. That includes any cross-shard
+/// Returns whether a statement has foreign keys that a shard must not enforce. That includes any cross-shard
 /// action of MERGE, whose row-change reports do not tell a deleted key from a changed one.
 pub(crate) fn has_coordinated_actions(statement: &Statement, catalog: &Catalog) -> bool {
     let (table, assignments) = match statement {
+        _ if may_move_linked_rows(statement, catalog) => return true,
         Statement::Delete(delete) => return needs_operator(catalog, &delete.table, Event::Delete, &[]),
         Statement::Update(update) => (&update.table, &update.assignments),
         Statement::Insert(insert) => match insert.on_conflict.as_ref().map(|conflict| &conflict.action) {
@@ -80,7 +81,7 @@ pub(crate) async fn run_remote_write(
     let fetched = if finds_own_rows && backend.accesses_remote_tables(write) {
         let whole = Rc::new(statement_fragment(write, statement.clone())?);
         Some(Box::pin(gather::gather_remote_rows(backend, whole, params, deadline)).await?)
-    } else if !finds_own_rows && has_subquery_in_clauses(statement) {
+    } else if !finds_own_rows && (has_subquery_in_clauses(statement) || has_subquery_in_policy_checks(statement)) {
         Some(Box::pin(fetch_for_clauses(backend, write, params, deadline)).await?)
     } else {
         None
@@ -106,7 +107,7 @@ fn has_source_query(write: &Statement) -> bool {
     rows.iter().flatten().any(|value| value.any(Expr::is_subquery))
 }
 
-/// Returns the write with the remote rows that its ON CONFLICT and RETURNING clauses read.
+/// Returns the write with the remote rows that its policy checks, ON CONFLICT and RETURNING read.
 async fn fetch_for_clauses(
     backend: &mut Backend,
     write: &Prepared,

@@ -65,7 +65,7 @@ pub(crate) async fn sync_global_replicas(backend: &mut Backend, deadline: Option
         backend.remote_state.get_mut().only_reads = false;
     }
     // Write referenced tables first. They are usually older than the tables that reference them.
-    changed.sort_by_key(|(table, _)| table.oid);
+    changed.sort_by_key(|(table, _)| catalog.ancestors(table).last().map_or(table.oid, |root| root.oid));
     let mut gone = Vec::new();
     for (table, keys) in changed {
         let left = match table.indexes.iter().any(|index| index.unique) {
@@ -80,12 +80,17 @@ pub(crate) async fn sync_global_replicas(backend: &mut Backend, deadline: Option
     Ok(())
 }
 
-/// Drops the replicas of tables that have lost their primary key, without which replicated rows cannot be
-/// identified.
-pub(crate) async fn drop_keyless_replicas(backend: &mut Backend, deadline: Option<Instant>) -> Result<(), Failure> {
-    let is_keyless = |table: &&Arc<Table>| !table.copies.is_empty() && table.primary_key().is_empty();
+/// Drops the replicas that a DDL statement has made unusable: those of tables that can no longer have any, and those of
+/// partitioned tables with a partition that has none yet.
+pub(crate) async fn drop_unusable_replicas(backend: &mut Backend, deadline: Option<Instant>) -> Result<(), Failure> {
     loop {
-        let Some(table) = backend.catalog().tables().find(is_keyless).cloned() else { return Ok(()) };
+        let catalog = backend.catalog();
+        let is_usable = |table: &Table| {
+            let has_replicas = |partition: &&Arc<Table>| table.copies.iter().all(|set| partition.is_on(set));
+            table.copies.is_empty()
+                || needs_replicas(table, &catalog) && catalog.partitions(table).iter().all(has_replicas)
+        };
+        let Some(table) = catalog.tables().find(|table| !is_usable(table)).cloned() else { return Ok(()) };
         redistribute::store_placement(backend, &Table { copies: Vec::new(), ..(*table).clone() }, deadline).await?;
     }
 }
@@ -154,7 +159,7 @@ async fn read_current_rows(
     );
     let types: Vec<TypeId> = types.iter().copied().cycle().take(keys.len() * types.len()).collect();
     let values: Vec<Datum> = keys.iter().flatten().cloned().collect();
-    let rows = internal::run_internal(backend, &text, &types, &values, deadline).await?;
+    let rows = internal::run_unrestricted(backend, &text, &types, &values, deadline).await?;
     let there = rows.iter().map(|row| encode_primary_key(table, row)).collect::<Result<BTreeSet<_>, SqlError>>()?;
     let mut gone = Vec::new();
     for key in keys {

@@ -4,11 +4,13 @@
 //! Otherwise the Write operator runs the statement.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_sql_binder::plan_constants;
 use cairn_sql_binder::remote::{InsertClauses, RemoteDeparser, insert_clauses};
 use cairn_sql_binder::tree::{ConflictAction, Insert, InsertSource, OnConflict, OutputColumn, Statement};
+use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::schema::{ForeignKey, Table};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Formats, NullClient};
@@ -20,8 +22,10 @@ use cairn_sql_exec::plan::prepare;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_router::placement::TableLocation;
 use cairn_sql_router::sharding::{
-    RoutedRow, expand_row, insert_values_clause, quoted_column_list, route_rows, rows_per_statement,
+    RoutedRow, distribution_columns, expand_row, insert_values_clause, quoted_column_list, route_rows,
+    rows_per_statement,
 };
+use cairn_sql_short::distributed::{UniqueKey, compute_generated};
 use cairn_sql_short::eval_constant;
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::kernel::EvalContext;
@@ -55,10 +59,32 @@ pub(crate) fn can_forward_insert_clauses(backend: &Backend, insert: &Insert, pre
     *prepared.has_shippable_clauses.get_or_init(|| {
         let is_renamed =
             prepared.bound.as_ref().is_some_and(|bound| bound.flags.through_view || bound.flags.numbers_tables);
+        let has_policies = prepared.bound.as_ref().is_some_and(|bound| bound.flags.has_policies);
+        if has_policies
+            || insert.on_conflict.is_some() && partitions_have_global_indexes(&backend.catalog(), &insert.table)
+        {
+            return false;
+        }
         let mut statement = Statement::Insert(Box::new(insert.clone()));
         !(prepared.is_fragment || is_renamed || has_coordinated_actions(&statement, &backend.catalog()))
             && statement.insert_clauses_are_shippable(&prepared.text, &backend.catalog(), &insert.table)
     })
+}
+
+/// Returns whether the coordinator must know a row's partition to find the rows that conflict with it.
+fn partitions_have_global_indexes(catalog: &Catalog, table: &Table) -> bool {
+    let has_one =
+        |own: &Arc<Table>| UniqueKey::all(own, catalog).iter().any(|key| !key.decides(distribution_columns(own)));
+    table.spread.is_some() && catalog.descendants(table).into_iter().any(has_one)
+}
+
+/// Returns the INSERT ... ON CONFLICT DO NOTHING with which the operator proposes rows to a partition.
+pub(super) fn for_partition(catalog: &Catalog, insert: &Insert, partition: &Arc<Table>) -> Insert {
+    let on_conflict = insert.on_conflict.clone().map(|mut own| {
+        own.arbiter = own.arbiter.and_then(|index| catalog.inherited_object(partition, index));
+        OnConflict { action: ConflictAction::Nothing, ..own }
+    });
+    Insert { table: partition.clone(), on_conflict, source: InsertSource::Values(Vec::new()), ..insert.clone() }
 }
 
 /// Runs an INSERT for which `can_forward_insert_clauses` holds.
@@ -73,9 +99,8 @@ pub(crate) async fn insert_with_forwarded_clauses(
 ) -> Result<Completed, Failure> {
     let frame = insert_clauses(prepared.text_as_bound())?;
     let (into, rows) = compute_insert_rows(backend, insert, prepared, params, deadline).await?;
-    let rows =
-        conflicts::reserve_arbiter_keys(backend, insert, &into, route_rows(&insert.table, &into, rows)?, deadline)
-            .await?;
+    let rows = route_new_rows(backend, &insert.table, &into, rows)?;
+    let rows = conflicts::reserve_arbiter_keys(backend, insert, &into, rows, deadline).await?;
     let mut answer = RemoteResult::begin(prepared, options, client);
     answer.add_command_tag("INSERT 0 0");
     let own = results::encode_params(backend, prepared, params)?;
@@ -86,6 +111,24 @@ pub(crate) async fn insert_with_forwarded_clauses(
 /// Returns the columns that are neither dropped nor generated.
 pub(super) fn writable_columns(table: &Table) -> Vec<usize> {
     table.live_columns().filter(|(_, column)| !column.generated).map(|(at, _)| at).collect()
+}
+
+/// Pairs each row with its shard, like [`route_rows`], after computing the generated key columns that it lacks.
+pub(crate) fn route_new_rows(
+    backend: &Backend,
+    table: &Table,
+    into: &[usize],
+    rows: Vec<Vec<Datum>>,
+) -> Result<Vec<RoutedRow>, SqlError> {
+    let is_missing = |at: &usize| table.columns[*at].generated && !into.contains(at);
+    if table.clusters.len() < 2 || !distribution_columns(table).iter().any(is_missing) {
+        return route_rows(table, into, rows);
+    }
+    let mut whole = Vec::from_iter(rows.iter().map(|row| expand_row(table, into, row.iter().cloned())));
+    let (shared, catalog) = (Arc::new(table.clone()), backend.catalog());
+    backend.with_eval_context(|context| compute_generated(&shared, &mut whole, &catalog, context))?;
+    let routed = route_rows(table, &Vec::from_iter(0..table.columns.len()), whole)?;
+    Ok(routed.into_iter().map(|(shard, _)| shard).zip(rows).collect())
 }
 
 /// Serves `RemoteRequest::Upsert`.
@@ -115,7 +158,8 @@ pub(super) async fn upsert_rows(
     tail += " RETURNING own.xmax";
     tail.extend(live.iter().map(|column| format!(", own.{}", quote_ident(&table.columns[*column].name))));
     let rows = Vec::from_iter(rows.into_iter().map(|row| Vec::from_iter(into.iter().map(|at| row[*at].clone()))));
-    let rows = conflicts::reserve_arbiter_keys(backend, insert, into, route_rows(table, into, rows)?, deadline).await?;
+    let rows = route_new_rows(backend, table, into, rows)?;
+    let rows = conflicts::reserve_arbiter_keys(backend, insert, into, rows, deadline).await?;
     let formats = Formats::default();
     let (mut answer, frame) = (RemoteResult::buffered(&columns, &formats), InsertClauses { alias: "own", tail: &tail });
     insert_remote_rows(backend, table, into, rows, (frame, Vec::new()), &mut answer, deadline, &mut NullClient).await?;
@@ -226,7 +270,7 @@ pub(crate) async fn insert_remote_rows_silently(
     let formats = Formats::default();
     let mut answer = RemoteResult::buffered(&[], &formats);
     let nothing = (InsertClauses::default(), Vec::new());
-    let rows = route_rows(table, into, rows)?;
+    let rows = route_new_rows(backend, table, into, rows)?;
     insert_remote_rows(backend, table, into, rows, nothing, &mut answer, deadline, &mut NullClient).await
 }
 

@@ -23,6 +23,7 @@ use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, TypeId};
 
 use crate::dml::batches;
+use crate::dml::partitioned::PartitionKeys;
 use crate::query::{evaluate, partial, results};
 use crate::state::RemoteStateExt;
 
@@ -44,18 +45,21 @@ pub(crate) fn set_with_values(table: &Table, columns: &[usize], values: &[Datum]
 }
 
 /// The row identity of a table: its primary key, or else its row id. Rows passed to the methods begin with these
-/// values.
+/// values. For a partitioned table, see [`super::partitioned`].
 pub(crate) struct RowKey<'t>(pub(crate) &'t Table);
 
 impl RowKey<'_> {
     /// Returns the number of key values.
     pub(crate) fn len(&self) -> usize {
-        self.0.primary_key().len().max(1)
+        if self.0.is_partitioned() { 2 } else { self.0.primary_key().len().max(1) }
     }
 
     /// Encodes the key of a row. Two encodings are equal exactly if the keys are.
     pub(crate) fn bytes(&self, row: &[Datum]) -> Result<Vec<u8>, SqlError> {
         match (self.0.primary_key(), row) {
+            (_, [Datum::Oid(partition), Datum::Bytea(key), ..]) if self.0.is_partitioned() => {
+                Ok([&partition.to_be_bytes()[..], &key[..]].concat())
+            }
             ([], [Datum::Int8(id), ..]) => Ok(id.to_be_bytes().to_vec()),
             (key, _) => encode_as_key(self.0, key, row),
         }
@@ -64,6 +68,7 @@ impl RowKey<'_> {
     /// Returns the key of a row that has all columns of the table, followed by any row id.
     pub(crate) fn of_row(&self, row: &[Datum]) -> Vec<Datum> {
         match self.0.primary_key() {
+            _ if self.0.is_partitioned() => row[self.0.columns.len()..].iter().take(2).rev().cloned().collect(),
             [] => row[self.0.columns.len()..].to_vec(),
             key => key.iter().map(|column| row[*column].clone()).collect(),
         }
@@ -149,14 +154,8 @@ pub(crate) enum RowOperation<'a> {
     Delete,
 }
 
-/// Locks rows, and returns the keys of those that were locked.
-pub(crate) async fn lock_by_key(
-    backend: &mut Backend,
-    table: &Table,
-    rows: &[&[Datum]],
-    (strength, wait): (LockStrength, LockWait),
-    deadline: Option<Instant>,
-) -> Result<BTreeSet<Vec<u8>>, Failure> {
+/// Returns the text of a locking clause.
+pub(super) fn locking_clause(strength: LockStrength, wait: LockWait) -> String {
     let strength = match strength {
         LockStrength::KeyShare => "KEY SHARE",
         LockStrength::Share => "SHARE",
@@ -168,12 +167,26 @@ pub(crate) async fn lock_by_key(
         LockWait::NoWait => " NOWAIT",
         LockWait::SkipLocked => " SKIP LOCKED",
     };
-    let (key, name) = (RowKey(table), backend.qualified_table_name(table));
-    let (names, types) = key.select_list(&[]);
-    let lock = |among: &str| format!("SELECT {names} FROM {name} AS own WHERE {among} FOR {strength}{wait}");
-    let keys = rows.iter().map(|row| row[..key.len()].to_vec()).collect();
-    let locked = run_for_keys(backend, table, keys, lock, &types, deadline).await?;
-    Ok(locked.iter().map(|found| key.bytes(found)).collect::<Result<_, _>>()?)
+    format!("FOR {strength}{wait}")
+}
+
+/// Locks rows, and returns the keys of those that were locked.
+pub(crate) async fn lock_by_key(
+    backend: &mut Backend,
+    table: &Table,
+    rows: &[&[Datum]],
+    (strength, wait): (LockStrength, LockWait),
+    deadline: Option<Instant>,
+) -> Result<BTreeSet<Vec<u8>>, Failure> {
+    let (clause, catalog, mut locked) = (locking_clause(strength, wait), backend.catalog(), BTreeSet::new());
+    for mut part in PartitionKeys::split(&catalog, table, rows)? {
+        let ((names, types), name) = (RowKey(part.table).select_list(&[]), backend.qualified_table_name(part.table));
+        let lock = |among: &str| format!("SELECT {names} FROM {name} AS own WHERE {among} {clause}");
+        for found in run_for_keys(backend, part.table, std::mem::take(&mut part.keys), lock, &types, deadline).await? {
+            locked.insert(part.bytes(&found)?);
+        }
+    }
+    Ok(locked)
 }
 
 /// Runs a statement on every replica set that may store rows with these keys. `text` receives the key condition,
@@ -213,7 +226,7 @@ pub(crate) async fn query_table_on_set(
 ) -> Result<Vec<Vec<Datum>>, Failure> {
     let types = types.iter().copied().cycle().take(values.len());
     let Some(replica_set) = table.clusters.get(set) else {
-        return Box::pin(internal::run_internal(backend, text, &types.collect::<Vec<_>>(), values, deadline)).await;
+        return Box::pin(internal::run_unrestricted(backend, text, &types.collect::<Vec<_>>(), values, deadline)).await;
     };
     let values = results::encode_values(backend, types.zip(values))?;
     partial::collect_remote_rows(backend, replica_set, (text, &values), returned, usize::MAX, deadline).await

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use cairn_sql_binder::tree::Statement;
+use cairn_sql_binder::tree::{LockStrength, LockWait, Statement};
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::functions::index_key_text;
+use cairn_sql_catalog::partition::ColumnMap;
 use cairn_sql_catalog::schema::{Index, IndexColumn, Table};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::execute::driver::Run;
@@ -18,6 +19,7 @@ use cairn_sql_types::{Datum, TypeId};
 use crate::constraints::cross_shard;
 use crate::constraints::key_comparison::{KeyComparison, convert_exactly};
 use crate::dml::keyed::{self, RowKey, set_with_values};
+use crate::dml::partitioned;
 use crate::state::RemoteStateExt;
 
 /// A condition on a table's rows, with its parameters.
@@ -42,23 +44,41 @@ pub(super) async fn lock(
         cross_shard::advance_command(backend)?;
         return Ok(Rows::new());
     }
+    let catalog = backend.catalog();
+    if table.is_partitioned() {
+        // A referential action visits each partition, which has its own copy of the foreign key.
+        let RowFilter::Selected(mut row, strength, wait) = filter else { return Ok(Rows::new()) };
+        let (partition, key) = partitioned::locate(&catalog, &RowKey(table).of_row(&row))?;
+        let (map, hidden) = (ColumnMap::new(table, partition), row.split_off(table.columns.len()));
+        let filter = RowFilter::Selected([map.to_partition(row), key].concat(), strength, wait);
+        let of_parent = |row: Vec<Datum>| [&map.to_parent(row)[..table.columns.len()], &hidden[..]].concat();
+        return Ok(Box::pin(lock(backend, run, partition, filter)).await?.into_iter().map(of_parent).collect());
+    }
     let (key, live) = (RowKey(table), Vec::from_iter(table.live_columns().map(|(at, _)| at)));
     let ((list, returned), name) = (key.select_list(&live), backend.qualified_table_name(table));
-    let select = |condition: &str| format!("SELECT {list} FROM {name} AS own WHERE {condition} FOR NO KEY UPDATE");
+    let clause = match &filter {
+        RowFilter::Selected(_, strength, wait) => {
+            backend.remote_state.get_mut().holds_snapshot = false;
+            keyed::locking_clause(*strength, *wait)
+        }
+        _ => keyed::locking_clause(LockStrength::NoKeyUpdate, LockWait::Wait),
+    };
+    let select = |condition: &str| format!("SELECT {list} FROM {name} AS own WHERE {condition} {clause}");
     let mut rows = Rows::new();
     let search = match filter {
-        RowFilter::SameKey(row) => {
+        RowFilter::SameKey(row) | RowFilter::Selected(row, ..) => {
             rows = keyed::run_for_keys(backend, table, vec![key.of_row(&row)], select, &returned, run.deadline).await?;
             None
         }
         RowFilter::Conflicting(row) => {
             let arbiter = match run.prepared.statement() {
                 Some(Statement::Insert(insert)) => {
-                    insert.on_conflict.as_ref().and_then(|own| table.index(own.arbiter?))
+                    let named = insert.on_conflict.as_ref().and_then(|own| own.arbiter);
+                    named.and_then(|index| table.index(catalog.inherited_object(table, index).unwrap_or(index)))
                 }
                 _ => None,
             };
-            Some(conflicting(&backend.catalog(), table, arbiter.map(|index| &**index), &live, &row))
+            Some(conflicting(&catalog, table, arbiter.map(|index| &**index), &live, &row))
         }
         RowFilter::Referencing(key, values) => {
             let comparison = KeyComparison::new(backend, table, &key)?;

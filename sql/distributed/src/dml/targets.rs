@@ -21,6 +21,7 @@ use cairn_sql_types::kernel::{EvalContext, Volatility};
 use cairn_sql_types::{Datum, SqlError};
 
 use crate::dml::keyed::{self, RowKey};
+use crate::dml::partitioned::{PartitionKeys, positions_in};
 use crate::query::admission;
 use crate::query::locking::{self, MAX_ATTEMPTS, retries_exhausted};
 use crate::query::shard_statement::ShardStatement;
@@ -180,15 +181,17 @@ async fn are_unchanged(
     deadline: Option<Instant>,
 ) -> Result<bool, Failure> {
     backend.remote_state.get_mut().holds_snapshot = false;
-    let (key, name) = (RowKey(table), backend.qualified_table_name(table));
     let live: Vec<usize> = table.live_columns().map(|(at, _)| at).collect();
-    let (list, types) = key.select_list(&live);
-    let select = |among: &str| format!("SELECT {list} FROM {name} AS own WHERE {among}");
-    let keys = rows.iter().map(|row| row[..key.len()].to_vec()).collect();
-    let mut unchanged = 0;
-    for now in keyed::run_for_keys(backend, table, keys, select, &types, deadline).await? {
-        let is_same = |old: &Vec<Datum>| now[key.len()..].iter().zip(old).all(|(now, old)| now.is_same_as(old));
-        unchanged += usize::from(old.get(&key.bytes(&now)?).is_some_and(is_same));
+    let (catalog, mut unchanged) = (backend.catalog(), 0);
+    for mut part in PartitionKeys::split(&catalog, table, rows)? {
+        let (key, name) = (RowKey(part.table), backend.qualified_table_name(part.table));
+        let (list, types) = key.select_list(&positions_in(part.table, table, &live));
+        let select = |among: &str| format!("SELECT {list} FROM {name} AS own WHERE {among}");
+        let keys = std::mem::take(&mut part.keys);
+        for now in keyed::run_for_keys(backend, part.table, keys, select, &types, deadline).await? {
+            let is_same = |old: &Vec<Datum>| now[key.len()..].iter().zip(old).all(|(now, old)| now.is_same_as(old));
+            unchanged += usize::from(old.get(&part.bytes(&now)?).is_some_and(is_same));
+        }
     }
     Ok(unchanged == rows.len())
 }

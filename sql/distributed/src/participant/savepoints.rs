@@ -223,7 +223,8 @@ async fn send_set_constraints(
 fn set_constraints_command(backend: &Backend, constraint: Oid, mode: &str) -> Option<ConstraintModeChange> {
     let catalog = backend.catalog();
     let of = |table: &Arc<Table>| {
-        let foreign = table.foreign_keys.iter().find(|key| key.oid == constraint && !key.apart);
+        let foreign =
+            table.foreign_keys.iter().find(|key| key.oid == constraint && !key.apart && !table.is_partitioned());
         let unique = table.indexes.iter().find(|index| index.constraint == Some(constraint));
         let name = foreign.map(|key| &key.name).or(unique.map(|index| &index.name))?;
         Some((backend.qualified_name(table.schema, name), TableLocation::of_definition(table)?.sets))

@@ -6,8 +6,9 @@
 use std::sync::Arc;
 
 use cairn_sql_binder::tree::Statement;
+use cairn_sql_catalog::Catalog;
+use cairn_sql_catalog::remote_ddl::depends_on_role;
 use cairn_sql_catalog::schema::Table;
-use cairn_sql_catalog::{Catalog, check_text};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_types::SqlError;
@@ -43,20 +44,12 @@ fn is_always_qualified(text: &str, name: &str) -> bool {
     words.peek().is_some() && words.all(|(before, _)| before.trim_end_matches('"').ends_with('.'))
 }
 
-/// Returns whether a CHECK constraint of a table, or of a domain that it uses, depends on the session's role.
+/// Returns whether a CHECK constraint of a domain that a table uses depends on the session's role.
 pub(crate) fn has_role_dependent_check(table: &Arc<Table>, catalog: &Catalog) -> bool {
-    const KEYWORDS: [&str; 4] = ["current_user", "current_role", "user", "session_user"];
-    const CALLS: [&str; 4] = ["getpgusername(", "pg_has_role(", "_privilege(", "current_setting('role'"];
-    let depends_on_role = |expression: &str| {
-        let lower_case = expression.to_ascii_lowercase();
-        KEYWORDS.iter().any(|word| table.column(word).is_none() && check_text::uses(expression, word))
-            || CALLS.iter().any(|call| lower_case.contains(call))
-    };
-    table.checks.iter().any(|check| depends_on_role(&check.expression))
-        || catalog.types_needed([table]).iter().any(|ty| match &ty.form {
-            Form::Domain(domain) => domain.checks.iter().any(|check| depends_on_role(&check.expression)),
-            Form::Enum(_) | Form::Composite(_) => false,
-        })
+    catalog.types_needed([table]).iter().any(|ty| match &ty.form {
+        Form::Domain(domain) => domain.checks.iter().any(|check| depends_on_role(table, &check.expression)),
+        Form::Enum(_) | Form::Composite(_) => false,
+    })
 }
 
 /// Fails with 0A000 if a statement writes rows that a replica set would check as the wrong role.
@@ -69,14 +62,14 @@ pub(crate) fn check_role_for_writes(backend: &Backend, prepared: &Prepared) -> R
         let catalog = backend.catalog();
         let table = catalog.table(used.table).filter(|table| {
             !table.clusters.is_empty()
-                && (!table.checks.is_empty() || catalog.user_types().next().is_some())
+                && catalog.user_types().next().is_some()
                 && has_switched_role(backend)
                 && has_role_dependent_check(table, &catalog)
         });
         let Some(table) = table else { return Ok(()) };
-        Err(SqlError::unsupported("a role-dependent check constraint on a remote table after a change of role")
-            .detail(format!("Replica sets evaluate the constraints of table \"{}\" as the login user.", table.name))
-            .hint("Connect as the role, or use a trigger instead of the constraint."))
+        Err(SqlError::unsupported("a role-dependent domain on a remote table after a change of role")
+            .detail(format!("Replica sets evaluate the domains of table \"{}\" as the login user.", table.name))
+            .hint("Connect as the role, or use a CHECK constraint of the table."))
     })
 }
 

@@ -94,7 +94,7 @@ fn classify(backend: &mut Backend, prepared: &Prepared) -> Admission {
     let (catalog, is_constrained) = (backend.catalog(), compiled::has_cross_shard_effects(backend, prepared));
     let is_on_shards = |used: &TableUse| {
         catalog.table(used.table).is_some_and(|table| match table.clusters.is_empty() {
-            true => replicas::can_read_replica(&catalog, table, used),
+            true => replicas::can_read_replica(table, used),
             false => !(used.write && is_constrained) || has_keys_on_shards(&catalog, table),
         })
     };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_sql_binder::TableUse;
-use cairn_sql_binder::remote::insert_clauses;
+use cairn_sql_binder::remote::{RemoteDeparser, insert_clauses};
 use cairn_sql_binder::tree::{Insert, InsertSource, Statement};
 use cairn_sql_catalog::schema::Column;
 use cairn_sql_exec::backend::Backend;
@@ -19,10 +19,11 @@ use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate::params_of;
 use cairn_sql_router::compiled::{CompiledRoute, Target};
 use cairn_sql_router::route::table_with_key_update;
-use cairn_sql_router::sharding::{insert_values_clause, route_rows, types_of};
+use cairn_sql_router::sharding::{insert_values_clause, types_of};
 use cairn_sql_types::Datum;
 
 use crate::constraints::cross_shard;
+use crate::dml::by_coordinator::has_coordinated_actions;
 use crate::dml::insert;
 use crate::participant::connection::ExecutionMode;
 use crate::participant::local::LONG_TEXT_BYTES;
@@ -35,7 +36,7 @@ use crate::transaction::coordinator;
 
 /// How a statement reaches its shard.
 pub(crate) enum Compiled {
-    /// It is sent unchanged, if its route gives one shard.
+    /// It is sent unchanged apart from its policies, if its route gives one shard.
     Unchanged(ShardStatement),
     /// The coordinator computes the one row of an INSERT, for example from a sequence, and adds it to the parameters.
     ComputedRow(ShardStatement),
@@ -83,7 +84,8 @@ pub(crate) async fn run_compiled(
             begin_access(backend, prepared, bound)?;
             insert::check_constants(backend, prepared, params)?;
             let (into, rows) = Box::pin(insert::compute_insert_rows(backend, new, prepared, params, deadline)).await?;
-            let (shard, row) = route_rows(&new.table, &into, rows)?.pop().expect("the statement has one row");
+            let (shard, row) =
+                insert::route_new_rows(backend, &new.table, &into, rows)?.pop().expect("the statement has one row");
             with_row.extend(params.iter().take(prepared.params().len()).cloned().chain(row));
             (statement, new.table.clusters[shard].clone(), &with_row[..])
         }
@@ -126,7 +128,7 @@ fn compile(backend: &mut Backend, prepared: &Prepared) -> Option<Compiled> {
     let (flags, statement, catalog) = (prepared.bound.as_ref()?.flags, prepared.statement()?, backend.catalog());
     let is_on_shards = |used: &TableUse| {
         catalog.table(used.table).is_some_and(|table| match table.clusters.is_empty() {
-            true => replicas::can_read_replica(&catalog, table, used),
+            true => replicas::can_read_replica(table, used),
             false => !(used.write && session_context::has_role_dependent_check(table, &catalog)),
         })
     };
@@ -142,6 +144,17 @@ fn compile(backend: &mut Backend, prepared: &Prepared) -> Option<Compiled> {
         return None;
     }
     let columns = prepared.columns().unwrap_or(&[]).to_vec();
+    if flags.has_policies {
+        if flags.acts || flags.on_core || prepared.locks() || has_coordinated_actions(statement, &catalog) {
+            return None;
+        }
+        let settings = route_of(prepared).map(|_| backend.bind_settings())?;
+        let text = backend.with_eval_context(|eval| {
+            Ok(RemoteDeparser { catalog: &catalog, settings: &settings, eval, params: &[] }
+                .secured_statement(statement))
+        });
+        return Some(Compiled::Unchanged(ShardStatement::new(text.ok()??, params_of(prepared), columns)));
+    }
     let has_defaults = !matches!(statement, Statement::Insert(insert) if !shard_has_defaults(insert));
     if has_defaults
         && !(flags.acts || flags.on_core)

@@ -12,19 +12,21 @@ use std::time::Instant;
 
 use cairn_base::key::{KeyOrder, KeyWriter};
 use cairn_sql_binder::remote::{ColumnId, RemoteDeparser, TableReference, TableRows};
-use cairn_sql_binder::tree::{ROW_ID_COLUMN, RelId, Statement};
+use cairn_sql_binder::tree::{Expr, ROW_ID_COLUMN, RelId, Statement};
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_commands::internal;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepare;
 use cairn_sql_router::sharding::{distribution_columns, parameter_rows, set_for_values};
+use cairn_sql_short::eval_constant;
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::key::{encode_key, is_indexable};
 use cairn_sql_types::{Datum, SqlError, TypeId};
 
 use crate::dml::keyed::row_id;
 use crate::query::fetched::{FetchedRows, RowBuffer};
+use crate::query::partitions::{IDENTITY_COLUMNS, fetch_by_partition};
 use crate::query::results::{self, BinaryValue};
 use crate::query::{replicas, routing};
 use crate::transaction::snapshot;
@@ -46,6 +48,8 @@ struct Fetch {
     constant_rows: BTreeMap<RelId, Vec<Vec<Datum>>>,
     fetched: BTreeMap<RelId, Arc<FetchedRows>>,
     results: Vec<CachedResult>,
+    /// The relation of which only the first rows matter, with the clauses that select them.
+    top_rows: Option<(RelId, String)>,
 }
 
 impl Fetch {
@@ -73,7 +77,7 @@ pub(crate) async fn fetch_remote_tables(
     deadline: Option<Instant>,
 ) -> Result<TableRows, Failure> {
     let given = statement.inline_constant_relations();
-    let read = statement.columns_read();
+    let (read, locked) = (statement.columns_read(), statement.locked_relations());
     let is_remote = |mention: &TableReference| !mention.table.clusters.is_empty() || backend.core.is_coordinator();
     let (mut left, mut local): (Vec<TableReference>, Vec<TableReference>) =
         statement.table_references().into_iter().partition(is_remote);
@@ -90,12 +94,32 @@ pub(crate) async fn fetch_remote_tables(
     let mut replica_sets = BTreeSet::new();
     for mention in &left {
         columns.entry(mention.table.oid).or_default().extend(read.get(&mention.rel).into_iter().flatten());
+        // A locked row is identified by its key, and compared with its newest version.
+        if locked.contains(&mention.rel) {
+            let identity = IDENTITY_COLUMNS.into_iter().filter(|_| mention.table.is_partitioned());
+            let row_id = mention.table.primary_key().is_empty().then_some(ROW_ID_COLUMN);
+            columns
+                .entry(mention.table.oid)
+                .or_default()
+                .extend((0..mention.table.columns.len()).chain(row_id).chain(identity));
+        }
         replica_sets.extend(shards_with_rows(backend, mention, params)?);
     }
     if !replica_sets.is_empty() {
         snapshot::hold_statement_snapshot(backend, &Vec::from_iter(replica_sets), deadline).await?;
     }
-    let mut fetch = Fetch { local, constant_rows: given, fetched: BTreeMap::new(), results: Vec::new() };
+    let mut top_rows = None;
+    if matches!(statement, Statement::Query(query) if query.limit.is_some()) && locked.is_empty() {
+        let (catalog, settings) = (backend.catalog(), backend.bind_settings());
+        top_rows = backend.with_eval_context(|eval| {
+            let count = |own: &Expr| match own.any(Expr::needs_query) {
+                false if let Ok(Datum::Int8(count @ 0..)) = eval_constant(own, own.ty(), params, eval) => Some(count),
+                _ => None,
+            };
+            Ok(RemoteDeparser { catalog: &catalog, settings: &settings, eval, params }.top_rows(statement, count))
+        })?;
+    }
+    let mut fetch = Fetch { local, top_rows, constant_rows: given, fetched: BTreeMap::new(), results: Vec::new() };
     while let Some(next) = (0..left.len()).min_by_key(|at| fetch.rank(&left[*at])) {
         let mention = left.remove(next);
         let columns = columns_to_fetch(&mention.table, &columns[&mention.table.oid]);
@@ -122,6 +146,10 @@ async fn fetch_remote_table(
     deadline: Option<Instant>,
 ) -> Result<Arc<FetchedRows>, Failure> {
     let table = &mention.table;
+    // FROM ONLY binds a partitioned table without its partition key.
+    if !table.is_partitioned() && backend.catalog().table(table.oid).is_some_and(|own| own.is_partitioned()) {
+        return Ok(Arc::new(FetchedRows::new(table, &[], RowBuffer::default())));
+    }
     let mut filters: Vec<String> = deparse_filter(backend, mention, params)?.into_iter().collect();
     let (mut sets, mut values) = (shards_with_rows(backend, mention, params)?, Vec::new());
     if let Some((column, matching)) = known_join_keys(backend, mention, fetch, params, deadline).await? {
@@ -143,7 +171,15 @@ async fn fetch_remote_table(
         None => ("ctid".to_owned(), TypeId::TID),
     };
     let (names, types): (Vec<String>, Vec<TypeId>) = read.iter().map(column).unzip();
-    let filter = if filters.is_empty() { String::new() } else { format!(" WHERE {}", filters.join(" AND ")) };
+    let filter = match &fetch.top_rows {
+        Some((rel, clauses)) if *rel == mention.rel && values.is_empty() => clauses.clone(),
+        _ if filters.is_empty() => String::new(),
+        _ => format!(" WHERE {}", filters.join(" AND ")),
+    };
+    if IDENTITY_COLUMNS.iter().any(|column| read.contains(column)) {
+        let query = (&sets[..], &filter[..], &values[..]);
+        return Box::pin(fetch_by_partition(backend, mention, read, query, params, deadline)).await.map(Arc::new);
+    }
     let query =
         (sets, format!("SELECT {} FROM {}{filter}", names.join(", "), backend.qualified_table_name(table)), values);
     if let Some((_, rows)) = fetch.results.iter().find(|(asked, _)| *asked == query) {
@@ -180,7 +216,8 @@ async fn known_join_keys(
     deadline: Option<Instant>,
 ) -> Result<Option<(usize, Vec<Datum>)>, Failure> {
     let mut fewest: Option<(usize, Vec<Datum>)> = None;
-    for (column, (rel, other)) in mention.equal.iter().filter(|(own, (_, other))| *own.max(other) != ROW_ID_COLUMN) {
+    for (column, (rel, other)) in mention.equal.iter().filter(|(own, (_, other))| *own.max(other) < IDENTITY_COLUMNS[0])
+    {
         let ty = mention.table.columns[*column].ty.id;
         if !is_indexable(ty) {
             continue;
@@ -217,19 +254,21 @@ async fn local_join_keys(
     let Some(filter) = deparse_filter(backend, local, params)? else { return Ok(None) };
     let (name, table) = (quote_ident(&local.table.columns[column].name), backend.qualified_table_name(&local.table));
     let text = format!("SELECT {name} FROM {table} WHERE {filter} LIMIT {}", VALUES_MAX + 1);
-    if prepare::prepare_one(backend, &text, &[]).is_err() {
-        // A user who may read a view can lack the privilege on its tables.
-        return Ok(None);
-    }
-    let rows = internal::run_in_statement_view(backend, &text, &[], &[], deadline).await?;
+    // The filter has the policies that apply, which for a table in a view are not those of the current user.
+    let outer = std::mem::replace(&mut backend.binds_as_owner, true);
+    let is_valid = prepare::prepare_one(backend, &text, &[]).is_ok();
+    let rows =
+        if is_valid { Some(internal::run_in_statement_view(backend, &text, &[], &[], deadline).await) } else { None };
+    backend.binds_as_owner = outer;
+    let Some(rows) = rows.transpose()? else { return Ok(None) };
     let ty = local.table.columns[column].ty.id;
     Ok(if rows.len() > VALUES_MAX { None } else { distinct_join_keys(rows.iter().flatten(), ty)? })
 }
 
-/// Returns the columns to fetch from a table, with the hidden row id last.
+/// Returns the columns to fetch from a table, with the hidden ones last.
 fn columns_to_fetch(table: &Table, read: &BTreeSet<usize>) -> Vec<usize> {
     let live = table.live_columns().map(|(at, _)| at);
-    live.chain([ROW_ID_COLUMN]).filter(|column| read.contains(column)).collect()
+    live.chain(IDENTITY_COLUMNS).chain([ROW_ID_COLUMN]).filter(|column| read.contains(column)).collect()
 }
 
 /// Returns the distinct non-null values, if there are at most [`VALUES_MAX`].

@@ -4,17 +4,21 @@ use std::sync::Arc;
 
 use cairn_sql_binder::ROW_ID_TYPE;
 use cairn_sql_binder::tree::ROW_ID_COLUMN;
+use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::Table;
 pub(crate) use cairn_sql_exec::execute::row_buffer::RowBuffer;
 use cairn_sql_parser::Notice;
 use cairn_sql_parser::files::{FileRelation, FileRows};
 use cairn_sql_types::kernel::EvalContext;
-use cairn_sql_types::{Datum, SqlError, Type};
+use cairn_sql_types::{Datum, SqlError, Type, TypeId};
+
+use crate::query::gather::{ROWS_MAX, too_many_remote_rows};
 
 /// The fetched rows of a table, with a subset of its columns.
 #[derive(Debug)]
 pub(crate) struct FetchedRows {
-    /// All columns of the table, followed by its hidden row id.
+    table: Oid,
+    /// All columns of the table, followed by its hidden ones.
     columns: Vec<(Arc<str>, Type)>,
     /// The positions in `columns` of the fetched values.
     read: Vec<usize>,
@@ -25,9 +29,13 @@ impl FetchedRows {
     /// Creates the relation for rows that contain the columns `read`.
     pub(crate) fn new(table: &Table, read: &[usize], rows: RowBuffer) -> Self {
         let own = table.columns.iter().map(|column| (column.name.clone(), column.ty));
-        let columns = own.chain([("ctid".into(), ROW_ID_TYPE)]).collect();
-        let place = |column: &usize| if *column == ROW_ID_COLUMN { table.columns.len() } else { *column };
-        Self { columns, read: read.iter().map(place).collect(), rows }
+        let identity =
+            [("key", TypeId::BYTEA), ("tableoid", TypeId::OID)].map(|(name, ty)| (Arc::from(name), Type::plain(ty)));
+        let identity = identity.into_iter().filter(|_| table.is_partitioned());
+        let columns = Vec::from_iter(own.chain(identity).chain([("ctid".into(), ROW_ID_TYPE)]));
+        let last = columns.len() - 1;
+        let place = |column: &usize| if *column > last { last - (ROW_ID_COLUMN - *column) } else { *column };
+        Self { table: table.oid, columns, read: read.iter().map(place).collect(), rows }
     }
 
     /// Returns the values of a column, if it was fetched and no row has spilled.
@@ -50,6 +58,10 @@ impl FileRelation for FetchedRows {
         self.rows.count()
     }
 
+    fn fetched_table(&self) -> Option<u32> {
+        Some(self.table.0)
+    }
+
     fn notices(&self) -> &[Notice] {
         &[]
     }
@@ -57,6 +69,21 @@ impl FileRelation for FetchedRows {
     fn open(self: Arc<Self>, _: &[usize], _: &EvalContext<'_>) -> Result<Box<dyn FileRows>, SqlError> {
         Ok(Box::new(FetchedRowsReader { fetched: self, at: 0 }))
     }
+}
+
+/// Returns all rows of a fetched table.
+pub(crate) fn all_rows(
+    fetched: &Arc<dyn FileRelation>,
+    context: &EvalContext<'_>,
+) -> Result<Vec<Vec<Datum>>, SqlError> {
+    if fetched.rows_about() > ROWS_MAX {
+        return Err(too_many_remote_rows());
+    }
+    let (mut reader, mut rows) = (fetched.clone().open(&[], context)?, Vec::new());
+    while let Some(batch) = reader.next(context, &|| Ok(()))? {
+        rows.extend(batch);
+    }
+    Ok(rows)
 }
 
 struct FetchedRowsReader {
@@ -70,7 +97,7 @@ impl FileRows for FetchedRowsReader {
         _: &EvalContext<'_>,
         _: &dyn Fn() -> Result<(), SqlError>,
     ) -> Result<Option<Vec<Vec<Datum>>>, SqlError> {
-        let FetchedRows { columns, read, rows } = &*self.fetched;
+        let FetchedRows { columns, read, rows, .. } = &*self.fetched;
         let rows = rows.batch_at(self.at)?;
         self.at += rows.len();
         let whole = |row: Vec<Datum>| {

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use cairn_sql_binder::TableUse;
 use cairn_sql_binder::utility::IsolationLevel;
-use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::plan::prepared::Prepared;
@@ -12,10 +11,9 @@ use cairn_txn::Access;
 
 use crate::state::RemoteStateExt;
 
-/// Returns whether a replica can serve this use of a table on the catalog shard. A replica has no policies.
-pub(crate) fn can_read_replica(catalog: &Catalog, table: &Table, used: &TableUse) -> bool {
-    let has_row_security = catalog.row_security(table.oid).is_some_and(|security| security.enabled);
-    !(table.copies.is_empty() || used.write || used.locked || has_row_security)
+/// Returns whether a replica can serve this use of a table on the catalog shard.
+pub(crate) fn can_read_replica(table: &Table, used: &TableUse) -> bool {
+    !(table.copies.is_empty() || used.write || used.locked)
 }
 
 /// Returns the shard on which a coordinator reads a global table: a participant, else its own shard, else any. A

@@ -11,11 +11,9 @@ use cairn_sql_exec::execute::modify;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_router::placement::TableLocation;
 use cairn_sql_router::route::{Route, route_statement, route_table};
-use cairn_sql_router::sharding::distribution_columns;
 use cairn_sql_types::{Datum, SqlError};
 
 use crate::dml::by_coordinator::{has_coordinated_actions, may_need_coordinator};
-use crate::dml::relocate::check_distribution_key_update;
 use crate::participant::session_context;
 
 /// Returns the replica sets that can each run the unchanged statement independently, or `None` if it needs the
@@ -37,11 +35,6 @@ pub(crate) fn pushdown_targets(
         _ if location.sets.len() == 1 => return Ok(Some(location.sets.clone())),
         _ if prepared.is_staged() => return Ok(None),
         Statement::Insert(_) | Statement::Merge(_) => return Ok(None),
-        Statement::Update(update)
-            if update.assignments.iter().any(|(at, _)| distribution_columns(&update.table).contains(at)) =>
-        {
-            check_distribution_key_update(&update.table, backend)?;
-        }
         _ => {}
     }
     let (route, mentions) = route_in_location(backend, location, statement, params)?;
@@ -79,14 +72,18 @@ pub(crate) fn can_push_down(backend: &Backend, prepared: &Prepared, statement: &
         // Triggers fire on the coordinator.
         let hides_writes = flags.staged || matches!(statement, Statement::Merge(_));
         let may_call = hides_writes && catalog.tables().any(|table| !table.triggers.is_empty());
+        let has_checks = |table: &Arc<Table>| {
+            table.has_coordinator_checks() || catalog.descendants(table).iter().any(|own| own.has_coordinator_checks())
+        };
         let mut written =
             prepared.tables().iter().filter(|used| used.write).filter_map(|used| catalog.table(used.table));
         !(flags.sessions
             || flags.numbers_tables
             || flags.through_view
+            || flags.has_policies
             || may_call
             || has_coordinated_actions(statement, &catalog)
-            || flags.staged && written.any(|table| may_need_coordinator(table, &catalog))
+            || flags.staged && written.any(|table| may_need_coordinator(table, &catalog) || has_checks(table))
             || modify::fires_triggers(backend, prepared))
             && statement.is_shippable(&prepared.text, &catalog, &tables)
             && !session_context::may_be_shadowed(backend, &tables, &prepared.text)

@@ -23,11 +23,12 @@ use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::execute::bulk_load;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::moved_rows::MovingRows;
-use cairn_sql_router::sharding::{insert_values_clause, route_rows, rows_per_statement, types_of};
+use cairn_sql_router::sharding::{insert_values_clause, rows_per_statement, types_of};
 use cairn_sql_types::{Datum, SqlError, TypeId};
 use rustc_hash::FxHashMap;
 
 use crate::dml::batches;
+use crate::dml::insert::route_new_rows;
 use crate::dml::keyed::{self, RowKey, row_id};
 use crate::query::partial;
 use crate::schema::set_tier::LoadTarget;
@@ -217,7 +218,7 @@ async fn insert_migrated_rows(
     let (new, width) = (migration.new, RowKey(migration.old).len());
     let values = rows.iter_mut().map(|row| row.split_off(width)).collect();
     let mut by_set: BTreeMap<usize, Vec<_>> = BTreeMap::new();
-    for (key, (set, values)) in rows.into_iter().zip(route_rows(new, &migration.columns, values)?) {
+    for (key, (set, values)) in rows.into_iter().zip(route_new_rows(backend, new, &migration.columns, values)?) {
         by_set.entry(set).or_default().push((key, values));
     }
     let (tail, returned) = if migration.has_key() { ("", &[][..]) } else { (" RETURNING ctid", &[TypeId::TID][..]) };

@@ -54,8 +54,8 @@ pub(crate) struct Repair {
     pub(crate) conflicts: Vec<SqlError>,
 }
 
-/// Returns the position of the replica set that should store a row which is at position `set`. A table on one replica
-/// set accepts NULL in its distribution key. Such a row has no bucket, and may be on any replica set that has buckets.
+/// Returns the position of the replica set that should store a row which is at position `set`. Earlier releases left
+/// rows with NULL in the distribution key on any replica set that has buckets, and every search for them allows that.
 pub(crate) fn owner_of(table: &Table, set: usize, distribution_key: &[Datum]) -> Result<usize, SqlError> {
     match &table.spread {
         None => Ok(set),

@@ -3,6 +3,8 @@
 mod global_references;
 pub(crate) mod migration;
 pub(crate) mod misplaced;
+mod offline_move;
+mod partitions;
 pub mod progress;
 pub mod propagate;
 mod range_move;

@@ -15,9 +15,10 @@ use cairn_sql_binder::ddl::{AlterTable, Ddl, Indexes};
 use cairn_sql_binder::remote::RemoteDeparser;
 use cairn_sql_binder::tree::{Query, Statement};
 use cairn_sql_catalog::remote_ddl::{InitialValue, RemoteSchema};
+use cairn_sql_catalog::routine::Routine;
 use cairn_sql_catalog::schema::{Table, TableKey};
 use cairn_sql_catalog::spaces::table_lock_key;
-use cairn_sql_catalog::{Catalog, Oid};
+use cairn_sql_catalog::{Catalog, Oid, check_text};
 use cairn_sql_commands::capture::sent_value;
 use cairn_sql_commands::ddl;
 use cairn_sql_commands::ddl::drop::referencing_tables;
@@ -36,7 +37,7 @@ use crate::dml::{batches, global_tables, keyed};
 use crate::execute;
 use crate::participant::pool::{self, Participant, quote_string};
 use crate::query::gather;
-use crate::schema::redistribute;
+use crate::schema::{offline_move, partitions, redistribute};
 use crate::state::RemoteStateExt;
 use crate::transaction::{coordinator, recovery};
 
@@ -56,7 +57,8 @@ fn source_query(ddl: &Ddl) -> Option<&Query> {
     }
 }
 
-/// Prepares a DDL statement for local execution, by fetching the remote rows that its query reads.
+/// Prepares a DDL statement for local execution, by fetching the remote rows that its query reads, or by
+/// moving the table that it attaches.
 pub(crate) async fn fetch_rows_for_ddl(
     backend: &mut Backend,
     prepared: Rc<Prepared>,
@@ -66,7 +68,7 @@ pub(crate) async fn fetch_rows_for_ddl(
     let Some(Statement::Ddl(ddl)) = prepared.statement() else { return Ok(prepared) };
     backend.remote_state.get_mut().remote_work_done = true;
     if source_query(ddl).is_none() {
-        return Ok(prepared);
+        return Box::pin(partitions::align_for_attach(backend, prepared, deadline)).await;
     }
     // Lock the catalog first: once the rows are embedded, the statement cannot be bound again.
     let prepared = ddl::lock_catalog_and_rebind(backend, prepared, deadline).await?.prepared;
@@ -88,7 +90,10 @@ pub(crate) async fn propagate_ddl(backend: &mut Backend, ddl: &Ddl, deadline: Op
     match ddl {
         Ddl::CreateTable(new) | Ddl::CreateTableAs { table: new, query: None } if !new.exists => {
             global_indexes::sync_global_indexes(backend, false, deadline).await?;
-            return create_new_remote_table(backend, new.schema, &new.name, deadline).await;
+            create_new_remote_table(backend, new.schema, &new.name, deadline).await?;
+            if new.partitioning.parent.is_none() {
+                return Ok(());
+            }
         }
         Ddl::CreateIndex { table, index, exists: false, .. } => {
             check_remote_index_name(backend, table, &index.name, deadline).await?
@@ -101,8 +106,17 @@ pub(crate) async fn propagate_ddl(backend: &mut Backend, ddl: &Ddl, deadline: Op
         }
         _ => {}
     }
-    global_tables::drop_keyless_replicas(backend, deadline).await?;
+    global_tables::drop_unusable_replicas(backend, deadline).await?;
     let values = initial_column_values(backend, ddl)?;
+    for ((table, _), value) in &values {
+        // A replica's rows are filled by their primary key. If that changes too, the rebalancer copies the table again.
+        let is_rekeyed =
+            |is: &Arc<Table>| before.table(*table).is_some_and(|was| was.primary_key() != is.primary_key());
+        let is = backend.catalog().table(*table).cloned().filter(|is| !is.copies.is_empty() && is_rekeyed(is));
+        if let (InitialValue::FromHere, Some(is)) = (value, is) {
+            redistribute::store_placement(backend, &Table { copies: Vec::new(), ..(*is).clone() }, deadline).await?;
+        }
+    }
     let misplaced = redistribute::detach_misplaced_tables(backend, ddl, &before, deadline).await?;
     propagate_catalog_changes(backend, &before, &values, None, deadline).await?;
     for table in misplaced {
@@ -110,7 +124,37 @@ pub(crate) async fn propagate_ddl(backend: &mut Backend, ddl: &Ddl, deadline: Op
     }
     global_indexes::sync_global_indexes(backend, true, deadline).await?;
     fence_locked_tables(backend, ddl, &before, deadline).await?;
-    foreign_keys::validate_new_foreign_keys(backend, ddl, deadline).await
+    for (table, check) in checks_to_validate(&before, &backend.catalog(), &values) {
+        if !backend.settings.is_restoring() {
+            coordinator::lock_remote_exclusive(backend, std::slice::from_ref(&table), deadline).await?;
+            Box::pin(ddl::validate_check(backend, table.oid, check, deadline)).await?;
+        }
+    }
+    foreign_keys::validate_new_foreign_keys(backend, ddl, deadline).await?;
+    if let Some(keyed) = partitions::newly_keyed(&backend.catalog(), ddl)
+        && let Some(placed) = redistribute::first_placement(backend, &keyed)
+    {
+        Box::pin(offline_move::move_tree(backend, &Arc::new(keyed), &placed, deadline)).await?;
+    }
+    Ok(())
+}
+
+/// Returns the CHECK constraints that replica sets lack, and that a statement has added or validated, or whose columns
+/// it has rewritten.
+fn checks_to_validate(before: &Catalog, catalog: &Catalog, values: &InitialValues) -> Vec<(Arc<Table>, Oid)> {
+    let mut found = Vec::new();
+    for table in catalog.tables().filter(|table| !table.clusters.is_empty() && !table.is_partitioned()) {
+        let Some(was) = before.table(table.oid).filter(|was| !Arc::ptr_eq(was, table)) else { continue };
+        for check in table.checks.iter().filter(|check| !check.not_valid && table.is_coordinator_check(check)) {
+            let mut rewritten = table.live_columns().filter(|(at, _)| values.contains_key(&(table.oid, *at)));
+            if was.checks.iter().all(|old| old.oid != check.oid || old.not_valid)
+                || rewritten.any(|(_, column)| check_text::uses(&check.expression, &column.name))
+            {
+                found.push((table.clone(), check.oid));
+            }
+        }
+    }
+    found
 }
 
 /// Locks the statement's tables on their shards, even if it changes nothing there, as for a trigger. This waits for the
@@ -176,7 +220,8 @@ pub(crate) async fn propagate_catalog_changes(
             changes.columns.splice(0..0, is.extension_moves(&mark));
         }
         changes.columns.splice(0..0, free_renamed_table_names(backend, was, is, remade, deadline).await?);
-        changes.columns.extend(mark_remote_types(backend, is, &is.types_new_since(was, remade), deadline).await?);
+        let (types, routines) = (is.types_new_since(was, remade), is.routines_new_since(was, remade));
+        changes.columns.extend(mark_dependencies(backend, is, (&types, &routines), deadline).await?);
         if fills.is_empty() {
             changes.columns.append(&mut changes.rules);
         }
@@ -185,6 +230,9 @@ pub(crate) async fn propagate_catalog_changes(
     }
     for ((table, column), _) in fills {
         let (Some(was), Some(is)) = (before.table(*table), catalog.table(*table)) else { continue };
+        if is.is_partitioned() {
+            continue;
+        }
         if is.clusters.is_empty() {
             global_tables::rewrite_replicas(backend, is, deadline).await?;
             continue;
@@ -236,10 +284,13 @@ async fn free_remote_table_name(
 fn initial_column_values(backend: &Backend, ddl: &Ddl) -> Result<InitialValues, SqlError> {
     let (catalog, settings, mut values) = (backend.catalog(), backend.bind_settings(), InitialValues::new());
     let Ddl::AlterTable { table, actions, .. } = ddl else { return Ok(values) };
-    let Some(now) = catalog.table(table.oid).filter(|now| TableLocation::of_definition(now).is_some()) else {
+    let is_remote = |now: &&Arc<Table>| {
+        partitions::tree_of(&catalog, now).iter().any(|own| TableLocation::of_definition(own).is_some())
+    };
+    let Some(now) = catalog.table(table.oid).filter(is_remote) else {
         return Ok(values);
     };
-    for (position, action) in actions.iter().enumerate() {
+    for (position, action) in actions.iter().map(partitions::without_only).enumerate() {
         match action {
             AlterTable::AddColumn { column: new, exists: false } => {
                 let Some((at, column)) = now.column(&new.name) else { continue };
@@ -254,12 +305,7 @@ fn initial_column_values(backend: &Backend, ddl: &Ddl) -> Result<InitialValues, 
                     || column.default_calls_routine()
                     || new.default_expr.as_ref().is_some_and(|value| value.needs_coordinator());
                 let value = match &new.default {
-                    // The replicas' rows are found by their primary key.
-                    _ if needs_coordinator && now.clusters.is_empty() && now.primary_key() != table.primary_key() => {
-                        let what = "adding a column with a sequence while changing a global table's primary key";
-                        return Err(execute::unsupported(what));
-                    }
-                    _ if needs_coordinator => Some(InitialValue::FromHere),
+                    _ if needs_coordinator && !column.generated => Some(InitialValue::FromHere),
                     default => default.clone().map(InitialValue::Text),
                 };
                 values.extend(value.map(|value| ((now.oid, at), value)));
@@ -274,6 +320,11 @@ fn initial_column_values(backend: &Backend, ddl: &Ddl) -> Result<InitialValues, 
                 }
             }
             _ => {}
+        }
+    }
+    for ((_, at), value) in values.clone() {
+        for partition in catalog.descendants(now) {
+            values.extend(partition.column(&now.columns[at].name).map(|(at, _)| ((partition.oid, at), value.clone())));
         }
     }
     Ok(values)
@@ -320,7 +371,7 @@ async fn reindex_remote(
 ) -> Result<(), Failure> {
     for replica_set in sets_with_tables(before) {
         let mut commands = Vec::new();
-        for one in tables.iter().filter(|one| one.table.is_on(&replica_set)) {
+        for one in tables.iter().filter(|one| one.table.is_on(&replica_set) && !one.table.is_partitioned()) {
             let indexes = one.table.indexes.iter().filter(|index| one.has(index));
             commands.extend(
                 indexes.map(|index| format!("REINDEX INDEX {}", backend.qualified_name(one.table.schema, &index.name))),
@@ -355,11 +406,11 @@ pub(crate) async fn create_remote_tables(
             let way = free_remote_table_name(backend, replica_set, &outline.name(table), deadline).await?;
             commands.extend([outline.provide_schema(table.schema), way]);
         }
-        let types = outline.types_lacking(tables);
-        commands.extend(types.iter().flat_map(|ty| outline.make_type(ty)));
-        commands.extend(mark_remote_types(backend, outline, &types, deadline).await?);
-        // Add foreign keys after all tables exist.
-        let mut last = Vec::new();
+        let (types, routines) = (outline.types_lacking(tables), outline.routines_lacking(tables));
+        commands.extend(outline.make_dependencies(&types, &routines));
+        commands.extend(mark_dependencies(backend, outline, (&types, &routines), deadline).await?);
+        // Attach partitions and add foreign keys after all tables exist.
+        let mut last = outline.attachments(tables);
         for table in tables {
             let (own, references) = outline.completion(table, &|other| tables.iter().any(|table| table.oid == other));
             commands.extend([outline.create(table), format!("COMMENT ON TABLE {} IS '{mark}'", outline.name(table))]);
@@ -371,27 +422,33 @@ pub(crate) async fn create_remote_tables(
     Ok(())
 }
 
-/// Returns the commands that mark new types as owned by this database. They must be sent together with the commands
-/// that create the types, because an unmarked type counts as foreign. Fails with 42P07 if a foreign type has one of
-/// the names.
-async fn mark_remote_types(
+/// Returns the commands that mark new types and routines as owned by this database. They must be sent together with the
+/// commands that create them, because an unmarked object counts as foreign. Fails with 42P07 if a foreign object has one
+/// of the names.
+async fn mark_dependencies(
     backend: &mut Backend,
     outline: RemoteSchema<'_>,
-    types: &[Arc<UserType>],
+    (types, routines): (&[Arc<UserType>], &[Arc<Routine>]),
     deadline: Option<Instant>,
 ) -> Result<Vec<String>, Failure> {
-    let mut commands = Vec::new();
+    let (set, mut commands) = (Arc::from(outline.cluster), Vec::new());
     for name in types.iter().map(|ty| outline.type_name(ty)) {
         let mark = recovery::cluster_id(&backend.core).await?;
-        check_remote_name(
-            backend,
-            &outline.cluster.into(),
-            &name,
-            &foreign_object_query("type", &name, &mark),
-            deadline,
-        )
-        .await?;
+        check_remote_name(backend, &set, &name, &foreign_object_query("type", &name, &mark), deadline).await?;
         commands.push(format!("COMMENT ON TYPE {name} IS '{mark}'"));
+    }
+    for routine in routines {
+        let (mark, name) = (recovery::cluster_id(&backend.core).await?, outline.signature(routine));
+        let schema = outline.catalog.schema_by_oid(Oid(routine.schema)).map_or("", |schema| &schema.name);
+        // Any overload counts, because the types of the signature may not exist there yet.
+        let others = format!(
+            "SELECT 1 FROM pg_proc WHERE proname = {} AND pronamespace = to_regnamespace(quote_ident({})) \
+             AND obj_description(oid, 'pg_proc') IS DISTINCT FROM '{mark}'",
+            quote_string(&routine.name),
+            quote_string(schema)
+        );
+        check_remote_name(backend, &set, &name, &others, deadline).await?;
+        commands.push(format!("COMMENT ON {} {name} IS '{mark}'", routine.kind.name()));
     }
     Ok(commands)
 }
@@ -430,7 +487,7 @@ async fn check_remote_name(
     if pool::with_participant(backend, replica_set, true, deadline, ask).await?.is_empty() {
         return Ok(());
     }
-    let message = format!("relation or type {name} already exists on replica set \"{replica_set}\"");
+    let message = format!("relation, type or function {name} already exists on replica set \"{replica_set}\"");
     Err(SqlError::new(SqlState::DUPLICATE_TABLE, message)
         .detail("The existing object was not created by this database.")
         .hint("Choose another name, or drop the object on that replica set.")

@@ -18,10 +18,12 @@ use cairn_sql_types::info::TypeInfo;
 use cairn_sql_types::key::{decode_key, encode_key};
 use cairn_sql_types::{Datum, SqlError, TypeId};
 
+use crate::dml::relocate;
 use crate::participant::pool::quote_string;
 use crate::query::gather::ROWS_MAX;
 use crate::query::partial;
 use crate::query::results::{self, BinaryValue};
+use crate::schema::partitions::with_rows;
 use crate::schema::progress::Scan;
 use crate::schema::rebalancer::{sum_over_sets, update_placement};
 use crate::schema::set_tier::{self, LoadTarget};
@@ -33,7 +35,7 @@ const BATCH_ROWS: usize = 500;
 /// Records row counts for the tables that have none: at the start of a move, and after a restart.
 pub(super) async fn estimate_rows_to_move(backend: &mut Backend, tables: &[Arc<Table>]) -> Result<(), Failure> {
     let (core, database) = (backend.core.clone(), backend.database.oid);
-    for table in tables {
+    for table in with_rows(tables) {
         let Some(BucketPlacement { moving: Some(moving), .. }) = &table.spread else { continue };
         if core.remote_state.get().rebalancer.scan(database, table.oid, moving).is_some() {
             continue;
@@ -59,7 +61,7 @@ pub(super) async fn move_next_range(backend: &mut Backend, tables: &[Arc<Table>]
     let ty = tables[0].columns[distribution_columns(&tables[0])[0]].ty.id;
     let after = last_moved(ty, moving)?;
     let mut upto: Option<(Vec<u8>, Datum)> = None;
-    for table in tables {
+    for table in with_rows(tables) {
         for set in &table.clusters {
             if let Some(value) = find_range_end(backend, table, set, after.as_ref()).await? {
                 let key = encode_key_value(ty, &value)?;
@@ -81,13 +83,16 @@ pub(super) async fn move_next_range(backend: &mut Backend, tables: &[Arc<Table>]
         }
         None => BucketPlacement::at_rest(moving.shares.clone()),
     };
-    for table in tables {
+    for table in with_rows(tables) {
         let moved = Arc::new(Table { spread: Some(spread.clone()), ..(**table).clone() });
         let range = (after.as_ref(), upto.as_ref().map(|(_, value)| value));
         // Delete from all replica sets before inserting, so that a row that has just arrived is not scanned again.
         let (mut rows, mut scanned) = (Vec::new(), 0);
         for (at, set) in table.clusters.iter().enumerate() {
             rows.extend(extract_moving_rows(backend, &moved, at, set, range, &mut scanned).await?);
+            if upto.is_none() && at != spread.shares.cluster(0) {
+                rows.extend(relocate::extract_rows(backend, &moved, set, &[vec![Datum::Null]], None).await?);
+            }
         }
         let load = LoadTarget::of(moved);
         for rows in rows.chunks(BATCH_ROWS) {
@@ -139,7 +144,7 @@ async fn extract_moving_rows(
     let mut leave: BTreeMap<Vec<u8>, Vec<Datum>> = BTreeMap::new();
     for row in partial::collect_remote_rows(backend, set, (&text, &values), &types(key), ROWS_MAX, None).await? {
         *scanned += 1;
-        // A row with NULL in its key has no bucket, and moves only when its replica set leaves.
+        // A row with NULL in its key moves in the last step.
         if !row.iter().any(Datum::is_null) && set_for_values(table, &row)? != at {
             let bytes = row.iter().zip(types(key)).map(|(value, ty)| encode_key_value(ty, value));
             leave.insert(bytes.collect::<Result<Vec<_>, _>>()?.concat(), row);

@@ -40,6 +40,7 @@ use crate::participant::pool::{self, Participant};
 use crate::participant::replica_sets;
 use crate::query::partial;
 use crate::query::results::BinaryValue;
+use crate::schema::partitions::{tree_of, with_rows};
 use crate::schema::range_move::{estimate_rows_to_move, has_collatable_key, move_next_range};
 use crate::schema::{global_references, migration, misplaced, progress, propagate, set_tier};
 use crate::state::CoreStateExt;
@@ -109,7 +110,10 @@ impl Step {
         }
         let mut groups: BTreeMap<ColocationGroup<'_>, Vec<Arc<Table>>> = BTreeMap::new();
         let mut whole = None;
-        for table in catalog.tables().filter(|table| !table.clusters.is_empty() && !except.contains(&table.oid)) {
+        // A partition tree moves as a whole, even if it has changed since its tables were skipped.
+        let is_skipped =
+            |table: &Table| except.contains(&catalog.ancestors(table).last().map_or(table.oid, |root| root.oid));
+        for table in catalog.tables().filter(|table| !table.clusters.is_empty() && !is_skipped(table)) {
             let Some(tier) = tiers.iter().find(|tier| Some(tier.name.as_str()) == table.tier.as_deref()) else {
                 continue;
             };
@@ -117,7 +121,7 @@ impl Step {
                 let types: Vec<u32> =
                     distribution_columns(table).iter().map(|column| table.columns[*column].ty.id.0).collect();
                 groups.entry((tier.name.as_str(), &table.clusters, types)).or_default().push(table.clone());
-            } else if tier.weight(&table.clusters[0]) == 0 {
+            } else if tier.weight(&table.clusters[0]) == 0 && table.partition_of().is_none() {
                 let other = tier.clusters.iter().find(|(_, weight)| *weight > 0);
                 whole = whole.or(other.map(|(other, _)| Self::MoveUnsharded(table.clone(), other.clone())));
             }
@@ -181,11 +185,15 @@ impl Step {
         let extra = table.copies.iter().filter(|copy| !wanted || !all().any(|replica_set| replica_set == *copy));
         let extra: Vec<Arc<str>> = extra.cloned().collect();
         if !extra.is_empty() {
-            return Some(Self::DropReplicas(table.clone(), extra));
+            // A partition's replica goes with that of its parent.
+            let has_parent = catalog.ancestors(table).any(|own| extra.iter().any(|set| own.is_on(set)));
+            return (!has_parent).then(|| Self::DropReplicas(table.clone(), extra));
         }
-        // Tables that this table references are replicated first.
+        // Its partitions and the tables that it references are replicated first.
         let is_ready = |target: &Table| all().all(|replica_set| target.copies.contains(replica_set));
-        let mut targets = table.foreign_keys.iter().map(|key| key.target).filter(|target| *target != table.oid);
+        let partitions = catalog.partitions(table).into_iter().map(|own| own.oid);
+        let mut targets =
+            table.foreign_keys.iter().map(|key| key.target).chain(partitions).filter(|target| *target != table.oid);
         if !wanted || !targets.all(|target| catalog.table(target).is_some_and(|target| is_ready(target))) {
             return None;
         }
@@ -341,7 +349,7 @@ async fn run_step_with_repairs(backend: &mut Backend, step: &Step, except: &BTre
     let rebalancer = &core.remote_state.get().rebalancer;
     if let Step::Move(tables) = step {
         // Release 0.1.0 skipped rows of text keys, so a position that this process did not reach itself is verified.
-        for table in tables.iter().filter(|table| !rebalancer.is_verified(database, table.oid)) {
+        for table in with_rows(tables).filter(|table| !rebalancer.is_verified(database, table.oid)) {
             let moving = table.spread.as_ref().and_then(|spread| spread.moving.as_ref());
             if has_collatable_key(table) && moving.is_some_and(|moving| !moving.upto.is_empty()) {
                 for set in &table.clusters {
@@ -353,7 +361,7 @@ async fn run_step_with_repairs(backend: &mut Backend, step: &Step, except: &BTre
     }
     match (run_rebalance_step(backend, except).await, step) {
         (Err(Failure::Sql(error)), Step::Leave(tables, left)) if error.state() == SqlState::DATA_CORRUPTED => {
-            for table in tables {
+            for table in with_rows(tables) {
                 Box::pin(misplaced::repair(backend, table.oid, &table.clusters[*left], None)).await?;
             }
             Box::pin(run_rebalance_step(backend, except)).await
@@ -465,7 +473,7 @@ async fn apply_rebalance_step(
         }
         Step::MoveUnsharded(table, replica_set) => {
             // The commit drops the table from its old replica set, so no snapshot may need it by then.
-            let (tables, old) = ([table.clone()], table.clusters[0].clone());
+            let (tables, old) = (tree_of(&backend.catalog(), &table), table.clusters[0].clone());
             wait_for_snapshot_readers(&core, database, &tables, &old, SNAPSHOT_WAIT).await?;
             core.remote_state.get().rebalancer.record_copying(database, &tables);
             let new = SetTier {
@@ -487,18 +495,28 @@ async fn apply_rebalance_step(
             propagate::create_remote_tables(backend, tables, &location, None).await?;
             backend.settings.set("lock_timeout", Some(CUTOVER_LOCK_TIMEOUT), true)?;
             let there = Table { clusters: location.sets, ..(*table).clone() };
-            migration::migrate_table(backend, (&table, &there), tables, None).await?;
+            match table.is_partitioned() {
+                true => lock_tables_for_rebalance(backend, tables).await?,
+                false => {
+                    let users = Vec::from_iter(backend.catalog().ancestors(&table).chain([&table]).cloned());
+                    migration::migrate_table(backend, (&table, &there), &users, None).await?;
+                }
+            }
             let copies = table.copies.iter().cloned().chain([replica_set]).collect();
             store_rebalanced_tables(backend, &[Table { copies, ..(*table).clone() }]).await?;
         }
         Step::DropReplicas(table, extra) => {
-            let copies = table.copies.iter().filter(|copy| !extra.contains(copy)).cloned().collect();
+            let tree = tree_of(&backend.catalog(), &table);
             let change = async |backend: &mut Backend| {
-                let remaining = Table { copies, ..(*table).clone() };
-                global_references::enforce_on_coordinator(backend, &remaining).await?;
-                store_rebalanced_tables(backend, &[remaining]).await
+                for table in &tree {
+                    let copies = table.copies.iter().filter(|copy| !extra.contains(copy)).cloned().collect();
+                    let remaining = Table { copies, ..(**table).clone() };
+                    global_references::enforce_on_coordinator(backend, &remaining).await?;
+                    store_rebalanced_tables(backend, &[remaining]).await?;
+                }
+                Ok(())
             };
-            return remove_tables_from_sets(backend, extra, std::slice::from_ref(&table), change).await.map(Some);
+            return remove_tables_from_sets(backend, extra.clone(), &tree, change).await.map(Some);
         }
         Step::DelegateKeys(tables) => global_references::delegate(backend, &tables).await?,
     }

@@ -22,8 +22,9 @@ use cairn_sql_types::TypeId;
 
 use crate::query::fetched::RowBuffer;
 use crate::query::results;
+use crate::schema::offline_move;
 use crate::schema::propagate::{self, InitialValues};
-use crate::schema::set_tier::{self, LoadTarget};
+use crate::schema::set_tier::LoadTarget;
 use crate::state::RemoteStateExt;
 use crate::transaction::coordinator;
 
@@ -37,11 +38,13 @@ pub(crate) async fn detach_misplaced_tables(
 ) -> Result<Vec<Oid>, Failure> {
     let is_rewritten = |table: &Table, column: usize| {
         let Ddl::AlterTable { table: altered, actions, .. } = ddl else { return false };
+        let is_column = |at: usize| altered.columns.get(at).is_some_and(|own| own.name == table.columns[column].name);
         let rewrites = |action: &AlterTable| match action {
-            AlterTable::SetTypes { columns, .. } => columns.iter().any(|new| new.column == column && !new.keeps),
+            AlterTable::SetTypes { columns, .. } => columns.iter().any(|new| is_column(new.column) && !new.keeps),
             _ => false,
         };
-        altered.oid == table.oid && actions.iter().any(rewrites)
+        let is_altered = altered.oid == table.oid || before.ancestors(table).any(|own| own.oid == altered.oid);
+        is_altered && actions.iter().any(rewrites)
     };
     let (catalog, mut misplaced) = (backend.catalog(), Vec::new());
     for table in catalog.tables().filter(|table| table.spread.is_some()) {
@@ -64,7 +67,7 @@ pub(crate) async fn detach_misplaced_tables(
 /// Places a table that has just become sharded like a new table with the same key. Returns `None` if its rows need
 /// not move. Also returns `None` if the transaction lacks a snapshot of a required replica set; the rebalancer then
 /// moves the rows later.
-fn first_placement(backend: &Backend, table: &Table) -> Option<Table> {
+pub(super) fn first_placement(backend: &Backend, table: &Table) -> Option<Table> {
     let (catalog, key) = (backend.catalog(), types_of(table, distribution_columns(table)));
     let mut sharded = catalog.tables().filter(|other| other.spread.is_some() && other.oid != table.oid);
     let alike = sharded.find(|other| other.tier == table.tier && types_of(other, distribution_columns(other)) == key);
@@ -137,7 +140,7 @@ pub(crate) async fn redistribute_table(
     let text = match placed {
         // The table is created again, which is cheaper than deleting its rows.
         Some(_) => format!("SELECT {returned} FROM {}", backend.qualified_table_name(&table)),
-        None => format!("DELETE FROM {} RETURNING {returned}", backend.qualified_table_name(&table)),
+        None => format!("DELETE FROM ONLY {} RETURNING {returned}", backend.qualified_table_name(&table)),
     };
     let (mut buffer, from) = (RowBuffer::default(), table.clusters.clone());
     let keep = async |backend: &mut Backend, _, rows| buffer.add(rows, backend, deadline).await;
@@ -161,17 +164,8 @@ pub(crate) async fn redistribute_table(
         store_placement(backend, &table, deadline).await?;
         propagate::propagate_catalog_changes(backend, &before, &InitialValues::new(), None, deadline).await?;
     }
-    let (load, buffer, mut done) = (LoadTarget::of(table), Arc::new(buffer), 0);
-    loop {
-        let own = buffer.clone();
-        let rows =
-            backend.interruptible(deadline, backend.core.analytics.compute(move || own.batch_at(done))).await???;
-        if rows.is_empty() {
-            // Moving rows needs no constraint checks.
-            backend.remote_state.get_mut().discard_change_reports();
-            return Ok(());
-        }
-        done += rows.len();
-        set_tier::load_moved_rows(backend, &load, rows, deadline).await?;
-    }
+    offline_move::load_buffer(backend, &table, Arc::new(buffer), deadline).await?;
+    // Moving rows needs no constraint checks.
+    backend.remote_state.get_mut().discard_change_reports();
+    Ok(())
 }

@@ -5,6 +5,7 @@
 //!
 //! Any other table is created at its new location and copied online, in one distributed transaction that also updates
 //! the catalog. A statement that waits for the table therefore finds all rows in one location.
+//! A partition tree, and a table whose old and new replica sets overlap, move under a lock instead.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -25,7 +26,7 @@ use cairn_sql_types::{Datum, SqlError, SqlState};
 
 use crate::dml::insert;
 use crate::schema::propagate::{self, InitialValues};
-use crate::schema::{migration, rebalancer, redistribute};
+use crate::schema::{migration, offline_move, partitions, rebalancer, redistribute};
 use crate::state::RemoteStateExt;
 
 /// How often a session that waits for a move checks its progress.
@@ -52,7 +53,12 @@ pub(crate) async fn set_tier(
         ..(**old).clone()
     };
     let is_redistributed = old.spread.is_some() && old.distribution != new.distribution;
-    if !old.clusters.is_empty() && new.spread.is_some() {
+    let is_rebalanced = !old.clusters.is_empty() && new.spread.is_some();
+    let overlaps = old.clusters != new.clusters && old.clusters.iter().any(|set| new.clusters.contains(set));
+    if old.is_partitioned() && (is_redistributed || !is_rebalanced) || overlaps && !is_rebalanced {
+        return Box::pin(offline_move::move_tree(backend, old, &moved, deadline)).await;
+    }
+    if is_rebalanced {
         // Keep the current placement. The rebalancer moves the rows from there.
         moved.clusters = old.clusters.clone();
         moved.spread = old.spread.clone().or_else(|| Some(BucketPlacement::at_rest(BucketMap::new(&[1]))));
@@ -70,6 +76,11 @@ pub(crate) async fn set_tier(
     // Lock first if the table has replicas: the move replaces them, and running statements depend on them.
     if !moves || !old.copies.is_empty() {
         online::lock_tables_with_backoff(backend, users, deadline, async |_| Ok(())).await?;
+    }
+    if old.is_partitioned() {
+        let (tree, placed) =
+            (partitions::tree_of(&before, old), |_: &Table, now: &Table| partitions::placed_like(now, &moved));
+        return offline_move::store_tree(backend, &tree, placed, false, deadline).await.map(drop);
     }
     if moves {
         move_whole_table(backend, old, &moved, users, deadline, client).await?;
@@ -94,11 +105,6 @@ async fn move_whole_table(
     deadline: Option<Instant>,
     client: &mut impl Client,
 ) -> Result<(), Failure> {
-    if old.clusters.iter().any(|replica_set| moved.clusters.contains(replica_set)) {
-        let message = format!("cannot move table \"{}\" among replica sets that already store it", old.name);
-        let error = SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message);
-        return Err(error.hint("Move it to another tier first, such as that of the primary replica set.").into());
-    }
     let new = create_migration_target(backend, moved, deadline, client).await?;
     migration::migrate_table(backend, (old, &new), users, deadline).await?;
     let moved = Table { references_off: old.references_off, triggers: old.triggers.clone(), ..(*new).clone() };

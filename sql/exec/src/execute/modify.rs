@@ -321,7 +321,8 @@ pub fn check_constant_errors(
 }
 
 /// Returns whether a write fires triggers, on its target or through foreign key actions. For TRUNCATE, returns
-/// whether any table has a TRUNCATE trigger.
+/// whether any table has a TRUNCATE trigger. The checks that the coordinator evaluates for a remote table count
+/// as triggers.
 pub fn fires_triggers(backend: &Backend, prepared: &Prepared) -> bool {
     let Some(statement) = prepared.statement() else { return false };
     let Some(table) = statement.target() else {
@@ -333,11 +334,11 @@ pub fn fires_triggers(backend: &Backend, prepared: &Prepared) -> bool {
         return *prepared.calls_triggers.get_or_init(|| {
             let catalog = backend.catalog();
             let followers = catalog.followers(table, |_| true).into_iter().filter_map(|oid| catalog.table(oid));
-            !table.triggers.is_empty()
-                || followers.chain(catalog.descendants(table)).any(|own| !own.triggers.is_empty())
+            let mut tables = followers.chain(catalog.descendants(table)).chain([table]);
+            tables.any(|own| !own.triggers.is_empty() || own.has_coordinator_checks())
         });
     }
-    if table.triggers.is_empty() && table.referenced_by.is_empty() {
+    if table.triggers.is_empty() && table.referenced_by.is_empty() && table.clusters.is_empty() {
         return false;
     }
     *prepared.calls_triggers.get_or_init(|| {
@@ -359,6 +360,6 @@ pub fn fires_triggers(backend: &Backend, prepared: &Prepared) -> bool {
         let fires = |event: &Event| {
             table.calls_triggers(*event) || !backend.catalog().keys_to_triggers(table, *event, &changed).is_empty()
         };
-        events.iter().any(fires)
+        events.iter().any(fires) || !matches!(statement, Statement::Delete(_)) && table.has_coordinator_checks()
     })
 }

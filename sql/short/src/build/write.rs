@@ -64,12 +64,17 @@ impl Builder<'_> {
             Statement::Merge(merge) => (self.merge(merge, rows, &remote)?, &merge.checks, &[]),
             _ => return Err(NotShort("this statement in WITH")),
         };
-        if draft.table.is_partitioned() && draft.row_query.is_some() && !matches!(statement, Statement::Insert(_)) {
+        if draft.table.is_partitioned()
+            && draft.row_query.is_some()
+            && remote.is_none()
+            && !matches!(statement, Statement::Insert(_))
+        {
             return Err(NotShort("a change of a partitioned table whose rows the analytics executor finds"));
         }
         let Draft { input, row_query, table, rel, target, actions, merge, conflict } = draft;
         let schema = self.planner.write_schema(table, actions.iter().any(|action| action.event != Event::Insert))?;
         self.may_nest |= schema.tables.iter().any(|own| own.fires_triggers)
+            || self.planner.fetched_targets.is_some()
             || checks.iter().any(|check| check.expr.any(Expr::needs_query));
         (self.profile.writes, self.effects) = (true, self.effects + 1);
         let mut explain = Explain::write(statement.writes().filter(|_| merge.is_none()).map(|(_, event)| event), table);
@@ -229,9 +234,11 @@ impl Builder<'_> {
         rows: Rows,
         remote: &Option<RemoteTarget>,
     ) -> Planned<Draft<'s>> {
-        if let Some(remote) = remote {
-            return self.remote_change(written, event, found, remote);
-        }
+        let found = match remote {
+            Some(remote) if remote.interleaved.is_some() => self.fetched_key_query(written, found, remote)?,
+            Some(remote) => return self.remote_change(written, event, found, remote),
+            None => found,
+        };
         let (KeyQuery { query, key_columns, assigned, others }, tables) = (found, self.tables.len());
         let mut draft = self.draft(written, &query, rows)?;
         // The core must read the rows of the target table anyway, to lock and write them.
@@ -248,6 +255,10 @@ impl Builder<'_> {
     fn merge<'s>(&mut self, merge: &'s Merge, rows: Rows, remote: &Option<RemoteTarget>) -> Planned<Draft<'s>> {
         let written = (&merge.table, merge.rel);
         let mut draft = match remote {
+            Some(target) if target.interleaved.is_some() => {
+                let query = self.over_fetched_target(remote::merge_query(merge, target)?);
+                self.draft(written, &query, rows)?
+            }
             Some(target) => self.draft(written, &remote::merge_query(merge, target)?, Rows::Given)?,
             None => self.draft(written, &merge.row_query(), rows)?,
         };

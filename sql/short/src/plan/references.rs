@@ -51,6 +51,8 @@ pub(crate) struct WriteTable {
     pub(crate) observers: Vec<Arc<Trigger>>,
     /// Whether a cross-shard foreign key references it.
     pub(crate) has_remote_children: bool,
+    /// Whether the table is remote, and its shards lack some of its CHECK constraints.
+    pub(crate) has_coordinator_checks: bool,
 }
 
 /// One CHECK constraint. Source 0 is the new row.
@@ -155,6 +157,7 @@ impl Planner<'_> {
             let partition = partition.map_err(|_| NotShort("a partition key that cannot be bound"))?;
             schema.tables.push(WriteTable {
                 observers: self.observers(table),
+                has_coordinator_checks: table.has_coordinator_checks(),
                 has_remote_children: children.iter().any(|child| child.key.apart),
                 shape,
                 parents,

@@ -71,7 +71,8 @@ impl Cascade {
             writer.fire_before_statement(reference.child, event, &columns, cx)?;
         }
         if reference.remote.is_some() && self.remote_rows.is_none() {
-            let filter = || RowFilter::Referencing(Box::new(key.clone()), self.removed.old.clone());
+            let declared = reference.declared.as_ref().map_or(key, |own| &own.key);
+            let filter = || RowFilter::Referencing(Box::new(declared.clone()), self.removed.old.clone());
             let rows = remote::ask(cx, || RemoteRequest::Lock(shape.table.clone(), filter()))?;
             let is_observed =
                 remote::is_observed(&plan.schema.tables[reference.child], event, &columns, cx.exec.replica);

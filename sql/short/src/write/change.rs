@@ -93,6 +93,24 @@ impl Change {
         if self.values.is_some() { Event::Update } else { Event::Delete }
     }
 
+    /// Locks the row and returns its new version, with the old generated columns. Returns `None` if it no longer exists.
+    pub(super) fn new_row(
+        &self,
+        writer: &mut Writer<'_>,
+        buffers: &mut WriteBuffers,
+    ) -> Result<Option<Vec<Datum>>, Stop> {
+        let (shape, mut row) = (writer.shape(self.table), Vec::new());
+        if let Some(old) = &self.remote {
+            row.extend_from_slice(&old.values[..shape.table.columns.len()]);
+        } else if self.lock_and_read(writer, buffers)? {
+            shape.layout.decode_all(&buffers.old, &mut row).map_err(cairn_sql_types::SqlError::from)?;
+        } else {
+            return Ok(None);
+        }
+        self.values.iter().flatten().for_each(|(column, value)| row[*column] = value.clone());
+        Ok(Some(row))
+    }
+
     /// Locks the row and reads it into the buffers. Returns `false` if it no longer exists.
     pub(super) fn lock_and_read(&self, writer: &mut Writer<'_>, buffers: &mut WriteBuffers) -> Result<bool, Stop> {
         let space = writer.shape(self.table).table.space;
@@ -113,18 +131,14 @@ impl RowWriter {
         if !self.fire_before_change(change, cx)? || !self.is_unmodified(change, cx)? {
             return Ok(false);
         }
-        if let Some(old) = &change.remote {
-            return self.change_remote(change, &old.values, cx).map(|()| true);
-        }
-        if self.policies.is_some()
-            && !change.is_checked
-            && change.origin != Origin::Action
-            && let Some(values) = &change.values
-        {
-            if !self.check_updated_row(change, values, cx)? {
+        if self.policies.is_some() && !change.is_checked && change.origin != Origin::Action && change.values.is_some() {
+            if !self.check_updated_row(change, cx)? {
                 return Ok(false);
             }
             change.is_checked = true;
+        }
+        if let Some(old) = &change.remote {
+            return self.change_remote(change, &old.values, cx).map(|()| true);
         }
         let is_found = self.step(cx, |plan, writer, buffers| {
             if !change.lock_and_read(writer, buffers)? {

@@ -231,11 +231,17 @@ impl Operator for Write {
                     writer.check_inserted_row(row, is_moved, cx)?;
                     Step::Insert(std::mem::take(row))
                 }
-                Step::Insert(row) if plan.remote.is_some() => match plan.conflict {
-                    Some(_) => Upsert::propose(row, writer, cx)?.map_or(Step::Fetch, Step::Upsert),
-                    None => writer.insert_remote(row, cx).map(|()| Step::Store)?,
-                },
-                Step::Upsert(upsert) => match upsert.advance(writer, cx)? {
+                Step::Insert(row) if plan.remote.is_some() => {
+                    self.router.iter().try_for_each(|router| router.check_triggers_kept(row, cx))?;
+                    if plan.conflict.is_some() {
+                        Upsert::propose(row, writer, cx)?.map_or(Step::Fetch, Step::Upsert)
+                    } else {
+                        writer.insert_remote(row, cx)?;
+                        self.router.iter_mut().try_for_each(|router| router.inserted(cx))?;
+                        Step::Store
+                    }
+                }
+                Step::Upsert(upsert) => match upsert.advance(writer, self.router.as_deref_mut(), cx)? {
                     Upserted::Row => return Ok(true),
                     Upserted::Conflict => Step::Conflict,
                     Upserted::Done if upsert.is_last => break,

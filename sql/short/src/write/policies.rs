@@ -59,24 +59,10 @@ impl RowWriter {
     }
 
     /// Locks the row of an update and checks its new version. Returns `false` if the row no longer exists.
-    pub(super) fn check_updated_row(
-        &mut self,
-        change: &Change,
-        values: &[(usize, Datum)],
-        cx: &mut Context<'_, '_>,
-    ) -> Result<bool, Stop> {
+    pub(super) fn check_updated_row(&mut self, change: &Change, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
         if self.policies.as_ref().is_some_and(|checks| !checks.is_loaded) {
             let row = self.step(cx, |_, writer, buffers| {
-                if !change.lock_and_read(writer, buffers)? {
-                    return Ok(None);
-                }
-                let shape = writer.shape(0);
-                let mut row = vec![Datum::Null; shape.table.columns.len()];
-                for (column, _) in shape.table.live_columns() {
-                    row[column] =
-                        shape.layout.decode_column(&buffers.old, column).map_err(cairn_sql_types::SqlError::from)?;
-                }
-                values.iter().for_each(|(column, value)| row[*column] = value.clone());
+                let Some(mut row) = change.new_row(writer, buffers)? else { return Ok(None) };
                 writer.compute_generated(&mut row)?;
                 Ok(Some(row))
             })?;

@@ -21,6 +21,7 @@ use cairn_txn::LockMode;
 use super::change::{Change, Origin};
 use super::messages::{self, ErrorContext};
 use super::operator::{Action, Conflict, ConflictUpdate, WritePlan};
+use super::remote::{self, RemoteRow, RemoteTarget};
 use super::row_writer::RowWriter;
 use super::triggers::{Timing, capture_rows, live_part};
 use crate::api::Stop;
@@ -133,7 +134,11 @@ impl RoutingPlan {
             merge: None,
             conflict,
             routing: None,
-            remote: None,
+            remote: parent.remote.as_ref().map(|own| RemoteTarget {
+                is_routed: true,
+                interleaved: own.interleaved,
+                ..Default::default()
+            }),
         };
         Ok(PartitionWrite { map, plan: Arc::new(plan) })
     }
@@ -201,6 +206,9 @@ impl Router {
             own.policies.iter_mut().for_each(|checks| checks.partition = Some(next.clone()));
             self.parked.insert(active, std::mem::replace(writer, own));
             cx.register(self.routing.register).set_layout(&table.layout);
+            if !next.plan.schema.tables[0].observers.is_empty() {
+                remote::observe_rows(cx);
+            }
             self.current = Some(next);
         }
         self.partition()
@@ -229,6 +237,13 @@ impl Router {
         let (table, length) = (table.clone(), key.len());
         let own = self.switch(&table, writer, cx)?;
         change.key.truncate(length);
+        match &mut change.remote {
+            Some(old) if change.origin == Origin::Conflict => {
+                **old = RemoteRow::new(cx.state.registers[self.routing.register].values().to_vec(), cx);
+            }
+            Some(old) => old.convert_to_partition(&own.map, &change.key)?,
+            None => {}
+        }
         if let Some(values) = &mut change.values {
             values.iter_mut().for_each(|(column, _)| *column = own.map.position(*column));
             change.assigned = own.map.positions(&change.assigned).into();
@@ -277,6 +292,9 @@ impl Router {
                     let detail = "The result tuple would appear in a different partition than the original tuple.";
                     return Err(SqlError::unsupported_message("invalid ON UPDATE specification").detail(detail).into());
                 }
+                if change.remote.is_some() {
+                    remote::keys::check_row_can_move(&self.routing.catalog, &self.partition()?.map.partition)?;
+                }
                 change.become_move(row);
             }
             self.is_placed = true;
@@ -286,7 +304,11 @@ impl Router {
         }
         let own = self.partition()?;
         let event = if change.values.is_some() || change.moved_to.is_some() { Event::Update } else { Event::Delete };
-        let old = self.captures(event, cx).then(|| own.map.decode(&cx.exec.scratch.write.old)).transpose()?;
+        let old = match &change.remote {
+            _ if !self.captures(event, cx) => None,
+            Some(old) => Some(own.map.to_parent(old.values.clone())),
+            None => Some(own.map.decode(&cx.exec.scratch.write.old)?),
+        };
         if let Some(row) = change.moved_to.take() {
             (self.is_moving, self.moved_from) = (true, old);
             return Ok(Routed::Moves(own.map.to_parent(row)));
@@ -311,14 +333,17 @@ impl Router {
 
     /// Copies the partition's row to the parent's target register.
     fn publish(&self, cx: &mut Context<'_, '_>) -> Result<(), SqlError> {
-        let (Some(own), Source::Row { key, row, .. }) =
-            (&self.current, cx.state.registers[self.routing.register].source())
-        else {
-            return Err(SqlError::internal("routed row was not stored"));
+        let (own, mut converted) = (self.partition()?, Vec::new());
+        let mut key = match cx.state.registers[self.routing.register].source() {
+            Source::Row { key, row, .. } => own.map.convert(row, &mut converted).map(|()| key.to_vec())?,
+            // The row is remote.
+            Source::Values(values) => {
+                let row = own.map.to_parent(values[..own.map.partition.columns.len()].to_vec());
+                own.map.parent.layout.encode(&row, &mut converted).map(|()| Vec::new())?
+            }
+            _ => return Err(SqlError::internal("routed row was not stored")),
         };
-        let (mut key, mut converted) = (key.to_vec(), Vec::new());
         append_partition(&mut key, own.map.partition.oid);
-        own.map.convert(row, &mut converted)?;
         cx.register(self.parent.target).set_stored(&key, &converted);
         Ok(())
     }
@@ -373,12 +398,9 @@ fn leaving_row(change: &Change, writer: &mut RowWriter, cx: &mut Context<'_, '_>
     }
     writer.step(cx, |plan, writer, buffers| {
         let target = &plan.schema.tables[0];
-        let (true, Some(constraint)) = (change.lock_and_read(writer, buffers)?, &target.partition) else {
+        let (Some(row), Some(constraint)) = (change.new_row(writer, buffers)?, &target.partition) else {
             return Ok(None);
         };
-        let mut row = Vec::new();
-        target.shape.layout.decode_all(&buffers.old, &mut row).map_err(SqlError::from)?;
-        values.iter().for_each(|(column, value)| row[*column] = value.clone());
         Ok((!constraint.holds(&Source::Values(&row), writer.catalog, writer.context)?).then_some(row))
     })
 }

@@ -134,8 +134,8 @@ impl<'a> Writer<'a> {
         self.constraints(0, self.schema.tables[0].not_null.iter().copied(), checks, Source::Values(values))
     }
 
-    /// Computes the generated columns of a remote row. Its shard checks the constraints, but knows no view's check
-    /// option.
+    /// Computes the generated columns of a remote row. Also checks its constraints if its shard lacks some of them,
+    /// such as a view's check option.
     pub(super) fn prepare_remote_row(
         &self,
         table: usize,
@@ -143,7 +143,7 @@ impl<'a> Writer<'a> {
         checks: &[Check],
     ) -> Result<(), SqlError> {
         self.generate(table, values)?;
-        match checks.iter().any(|check| check.view) {
+        match self.schema.tables[table].has_coordinator_checks || checks.iter().any(|check| check.view) {
             true => self.constraints(
                 table,
                 self.schema.tables[table].not_null.iter().copied(),

@@ -4,6 +4,7 @@ mod applications;
 mod conversations;
 mod handovers;
 mod locks;
+mod policies;
 mod remote_sessions;
 mod routing;
 mod snapshots;

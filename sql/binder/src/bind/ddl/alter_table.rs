@@ -114,16 +114,7 @@ pub(super) fn alter_table(
     if let Some(AlterAction::SetTier { tier, distribution }) =
         actions.iter().find(|action| matches!(action, AlterAction::SetTier { .. }))
     {
-        let targets = table.foreign_keys.iter().map(|key| key.target);
-        let related = table.referenced_by.iter().map(|(other, _)| *other).chain(targets).chain([table.oid]);
-        if related.filter_map(|oid| binder.catalog.table(oid)).any(|table| table.is_in_partition_tree()) {
-            let what = "SET TIER on a partitioned table, a partition or a table that shares a foreign key with one";
-            return Err(SqlError::unsupported(what));
-        }
         return match actions.len() {
-            1 if binder.catalog.row_security(table.oid).is_some() => {
-                Err(SqlError::unsupported("SET TIER on a table with row-level security"))
-            }
             1 => set_tier(binder, &table, tier, distribution.as_ref()),
             _ => Err(SqlError::unsupported("combining SET TIER with other subcommands")),
         };

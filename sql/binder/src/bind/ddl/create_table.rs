@@ -111,10 +111,15 @@ pub(super) fn create_table(binder: &mut Binder<'_>, syntax: &CreateTableSyntax) 
     bind_table_constraints(binder, &mut table, &constraints, &mut used_names)?;
     if syntax.partition_by.is_some() || syntax.partition_of.is_some() {
         finish_partitioning(binder, written, &mut table, &mut used_names)?;
-        table.distribution = bind_distribution(written, &table)?;
+        super::placement::place_in_partition_tree(binder, written, syntax, &mut table)?;
         return Ok(table);
     }
     table.distribution = bind_distribution(syntax, &table)?;
+    // The default tier does not apply to a table that other replica sets cannot store.
+    let has_row_type = table.columns.iter().any(|own| binder.catalog.needs_relation(own.domain.unwrap_or(own.ty.id)));
+    if has_row_type && written.tier.is_none() && table.tier.take_if(|tier| is_remote_tier(binder, tier)).is_some() {
+        return Ok(table);
+    }
     place_table(binder, syntax, &mut table)?;
     Ok(table)
 }
@@ -302,7 +307,7 @@ pub(super) fn bind_storage_parameters(
 }
 
 /// Resolves DISTRIBUTED BY. The default distribution key is the primary key.
-fn bind_distribution(syntax: &CreateTableSyntax, table: &CreateTable) -> Result<Distribution, SqlError> {
+pub(super) fn bind_distribution(syntax: &CreateTableSyntax, table: &CreateTable) -> Result<Distribution, SqlError> {
     let names = match &syntax.distribution {
         Some(DistributionSyntax::Globally) => return Ok(Distribution::Globally),
         None | Some(DistributionSyntax::ByPrimaryKey) => {

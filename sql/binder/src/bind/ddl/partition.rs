@@ -122,10 +122,6 @@ pub(super) fn finish_partitioning(
     table: &mut CreateTable,
     used_names: &mut UsedNames,
 ) -> Result<(), SqlError> {
-    if syntax.distribution.is_some() || syntax.tier.is_some() {
-        return Err(SqlError::unsupported("DISTRIBUTED or IN TIER on a partitioned table or a partition"));
-    }
-    (table.tier, table.clusters, table.spread) = (None, Vec::new(), None);
     // Starting with the parent's primary key saves a rewrite when the partition is attached.
     if let Some((parent, _)) = &table.partitioning.parent
         && let TableKey::Primary { columns, .. } = &parent.key

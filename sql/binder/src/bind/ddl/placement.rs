@@ -7,7 +7,7 @@ use cairn_sql_catalog::sharding::{BucketMap, BucketPlacement, can_shard_by};
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{SqlError, SqlState, TypeId};
 
-use super::create_table::resolve_tier;
+use super::create_table::{bind_distribution, resolve_tier};
 use super::default_storage::parse_default_storage;
 use crate::bind::{Binder, error_at};
 use crate::ddl::{CreateTable, Ddl, SetTier};
@@ -35,6 +35,40 @@ pub(super) fn place_table(
         notice_unsharded(binder, table.schema, &table.name, table.tier.as_deref(), syntax.distribution.as_ref());
     }
     Ok(())
+}
+
+/// Places a partitioned table, or a partition, which follows its parent. `syntax` includes the default clauses.
+pub(super) fn place_in_partition_tree(
+    binder: &mut Binder<'_>,
+    written: &CreateTableSyntax,
+    syntax: &CreateTableSyntax,
+    table: &mut CreateTable,
+) -> Result<(), SqlError> {
+    let has_clauses = written.distribution.is_some() || written.tier.is_some();
+    let Some(parent) = table.partitioning.parent.as_ref().map(|(parent, _)| parent.clone()) else {
+        // `pg_dump` sets no default for a partitioned table, so any other default may be that of the previous table.
+        let uses_default = has_clauses || matches!(syntax.distribution, Some(DistributionSyntax::ByPrimaryKey));
+        let syntax = if uses_default { syntax } else { written };
+        table.tier.take_if(|_| !uses_default);
+        table.distribution = bind_distribution(syntax, table)?;
+        return place_table(binder, syntax, table);
+    };
+    if has_clauses {
+        return Err(placed_partition(&table.name));
+    }
+    table.distribution = match parent.spread.is_some() || parent.distribution == Distribution::Globally {
+        true => parent.distribution_by_name(|name| table.columns.iter().position(|own| *own.name == *name)),
+        false => bind_distribution(written, table)?,
+    };
+    table.tier = parent.tier.as_deref().map(str::to_owned);
+    (table.clusters, table.spread) = (parent.clusters.clone(), parent.spread.clone());
+    Ok(())
+}
+
+fn placed_partition(name: &str) -> SqlError {
+    let message = format!("cannot specify the tier or distribution of partition \"{name}\"");
+    SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message)
+        .hint("Partitions follow the partitioned table. Use ALTER TABLE ... SET TIER on that table.")
 }
 
 /// Sends the NOTICE for a `DISTRIBUTED BY` clause that leaves all rows on one replica set.
@@ -103,7 +137,8 @@ fn choose_replica_sets(
 /// primary keys last.
 pub(super) fn is_sharded_once_keyed(binder: &Binder<'_>, table: &Table) -> Result<bool, SqlError> {
     let by_key = |default: CreateTableSyntax| matches!(default.distribution, Some(DistributionSyntax::ByPrimaryKey));
-    Ok(!table.clusters.is_empty() && table.spread.is_none() && parse_default_storage(binder)?.is_some_and(by_key))
+    let is_whole = !table.clusters.is_empty() && table.spread.is_none() && table.partition_of().is_none();
+    Ok(is_whole && parse_default_storage(binder)?.is_some_and(by_key))
 }
 
 /// Raises 0A000 for a column whose type depends on a relation, which a remote replica set does not have.
@@ -124,6 +159,9 @@ pub(super) fn set_tier(
 ) -> Result<Ddl, SqlError> {
     if table.is_temporary() {
         return Err(SqlError::unsupported("SET TIER of a temporary table"));
+    }
+    if table.partition_of().is_some() {
+        return Err(placed_partition(&table.name));
     }
     let known = resolve_tier(binder, tier)?;
     for (_, column) in table.live_columns().filter(|_| is_remote_tier(binder, &known)) {

@@ -92,10 +92,9 @@ pub(super) fn switch_row_security(table: &Table, switch: RowSecuritySwitch) -> R
 
 /// Raises 0A000 for a table that cannot have row-level security.
 fn check_supports_row_security(table: &Table) -> Result<(), SqlError> {
-    match (table.is_temporary(), table.clusters.is_empty()) {
-        (true, _) => Err(SqlError::unsupported("row-level security on a temporary table")),
-        (_, false) => Err(SqlError::unsupported("row-level security on a table in another tier")),
-        _ => Ok(()),
+    match table.is_temporary() {
+        true => Err(SqlError::unsupported("row-level security on a temporary table")),
+        false => Ok(()),
     }
 }
 

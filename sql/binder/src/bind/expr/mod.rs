@@ -397,7 +397,7 @@ fn numeric_literal(digits: &str, pos: Pos) -> Result<Expr, SqlError> {
 }
 
 /// Combines conditions with AND. A single condition is returned unchanged.
-pub(super) fn all_of(mut conditions: Vec<Expr>) -> Expr {
+pub(crate) fn all_of(mut conditions: Vec<Expr>) -> Expr {
     match (conditions.len(), conditions.pop()) {
         (_, None) => Expr::Const(Datum::Bool(true), Type::plain(TypeId::BOOL)),
         (1, Some(only)) => only,

@@ -16,7 +16,7 @@ pub(super) mod writes;
 use std::sync::Arc;
 
 use cairn_sql_catalog::policy::{Policy, PolicyCommand, PolicyCondition, RowSecurity};
-use cairn_sql_catalog::schema::{Oid, Table};
+use cairn_sql_catalog::schema::Table;
 use cairn_sql_parser::lexer::token::Pos;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
 
@@ -25,7 +25,7 @@ use super::defaults::unaliased_table_scope;
 use super::expr::{all_of, bind_condition};
 use super::scope::{ScopeColumn, ScopeItem};
 use super::{Binder, Clause};
-use crate::security::guarded;
+use crate::security::{guard_condition, restrict};
 use crate::tree::{Expr, RelId};
 
 /// The binder's state for row-level security.
@@ -35,8 +35,6 @@ pub(super) struct RowSecurityState {
     reads: Vec<reads::SecuredRead>,
     /// The place of the next SELECT that is bound.
     pub(super) next_select: reads::SelectPlace,
-    /// A table whose policies the statement contains.
-    secured: Option<Arc<str>>,
 }
 
 /// A use of a table to which policies apply, or whose rows expire.
@@ -89,7 +87,7 @@ impl SecuredTable {
         if calls_routine && security.past_routines_are_current == Some(false) {
             return Err(unsupported_in_past(table, "Its policies call functions, and a function has changed since."));
         }
-        binder.row_security.secured = Some(table.name.clone());
+        binder.flags.has_policies = true;
         let is_past = security.past_routines_are_current.is_some();
         Ok(Some(Self { table: table.clone(), scope: binder.access_scope(), policies: Some(policies), is_past }))
     }
@@ -216,35 +214,4 @@ pub(super) fn bind_policy_condition(
         let expr = binder.in_clause(Clause::Policy, |binder| bind_condition(binder, syntax, "POLICY"))?;
         Ok((expr, binder.level().uses.iter().map(|(_, column, pos)| (*column, *pos)).collect()))
     })
-}
-
-/// Rewrites a condition so that the parts that could reveal a row of `rel` are evaluated only if `visible` is true.
-pub(super) fn guard_condition(condition: &Expr, visible: &Expr, rel: RelId) -> Expr {
-    let (mut safe, leaky): (Vec<Expr>, Vec<Expr>) =
-        condition.conjuncts().into_iter().cloned().partition(|part| part.is_leakproof(Some(rel)));
-    safe.extend((!leaky.is_empty()).then(|| guarded(visible.clone(), all_of(leaky))));
-    all_of(safe)
-}
-
-/// Restricts a WHERE clause to the rows of `rel` for which `visible` is true.
-pub(super) fn restrict(filter: Option<Expr>, visible: Expr, rel: RelId) -> Expr {
-    let filter = filter.map(|filter| guard_condition(&filter, &visible, rel));
-    all_of(std::iter::once(visible).chain(filter).collect())
-}
-
-/// Raises 0A000 if a statement that contains policies involves another replica set, which would not enforce them.
-pub(super) fn check_local(binder: &Binder<'_>) -> Result<(), SqlError> {
-    let Some(secured) = &binder.row_security.secured else { return Ok(()) };
-    let is_remote = |oid: &Oid| binder.catalog.table(*oid).is_some_and(|table| !table.clusters.is_empty());
-    for used in &binder.tables {
-        let Some(table) = binder.catalog.table(used.table) else { continue };
-        let writes_remotely =
-            || !table.copies.is_empty() || binder.catalog.followers(table, |_| true).iter().any(is_remote);
-        if is_remote(&table.oid) || used.write && writes_remotely() {
-            let what =
-                format!("row-level security in a statement that involves another replica set (table \"{secured}\")");
-            return Err(SqlError::unsupported(what));
-        }
-    }
-    Ok(())
 }

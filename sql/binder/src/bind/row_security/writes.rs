@@ -56,7 +56,8 @@ impl TargetPolicies {
         let mut checks = Vec::new();
         for command in commands {
             for (policy, condition) in self.table.requirements(binder, self.rel, *command, false)? {
-                let column = key_of(&self.table.table, self.rel).into_iter().next();
+                let first = self.table.table.live_columns().next().map(|(at, own)| Expr::Column(self.rel, at, own.ty));
+                let column = first.or_else(|| key_of(&self.table.table, self.rel).into_iter().next());
                 checks.push(enforced(condition, self.violation(row, policy, " (USING expression)"), column));
             }
         }

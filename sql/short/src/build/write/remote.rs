@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use cairn_sql_binder::KeyQuery;
 use cairn_sql_binder::merge::Merge;
+use cairn_sql_binder::partition::PARTITION_ROW_KEY_COLUMN;
 use cairn_sql_binder::remote::writes::routines_see_writes;
 use cairn_sql_binder::tree::{
     Body, BoundCheck, ConflictAction, Expr, InsertSource, OutputColumn, Query, ROW_ID_COLUMN, RelId, Statement, Target,
@@ -23,7 +24,7 @@ use crate::build::expression::register_column;
 use crate::exec::register::RegisterId;
 use crate::plan::{NotShort, Planned};
 use crate::write::remote::RemoteTarget;
-use crate::write::remote::keys::{affected_keys, needs_operator};
+use crate::write::remote::keys::{affected_keys, colocated_parents, may_move_linked_rows, needs_operator};
 
 impl Builder<'_> {
     /// Returns `None` if the target is local.
@@ -37,8 +38,13 @@ impl Builder<'_> {
             _ => return Ok(None),
         };
         let (catalog, mut evaluated) = (self.planner.catalog, Vec::from_iter(returning.iter().map(|own| &own.expr)));
-        let mut target =
-            RemoteTarget { routines_see_writes: routines_see_writes(statement, catalog), ..Default::default() };
+        let interleaved = self.planner.fetched_targets.map(|_| rel);
+        let checks_rows = table.has_coordinator_checks() || checks.iter().any(|check| check.policy_event().is_some());
+        let mut target = RemoteTarget {
+            routines_see_writes: routines_see_writes(statement, catalog),
+            interleaved,
+            ..Default::default()
+        };
         if let Statement::Insert(insert) = statement {
             target.is_single_row = matches!(&insert.source, InsertSource::Values(rows) if rows.len() == 1);
             if let Some(ConflictAction::Update { assignments, filter, .. }) =
@@ -47,6 +53,9 @@ impl Builder<'_> {
                 let assigned = Vec::from_iter(assignments.iter().map(|(column, _)| *column));
                 evaluated.extend(assignments.iter().map(|(_, value)| value).chain(filter));
                 target.shards_update = !(table.calls_triggers(Event::Update)
+                    || checks_rows
+                    || interleaved.is_some()
+                    || may_move_linked_rows(statement, catalog)
                     || needs_operator(catalog, table, Event::Update, &assigned)
                     || evaluated[returning.len()..]
                         .iter()
@@ -55,7 +64,9 @@ impl Builder<'_> {
         }
         let read = evaluated.iter().flat_map(|own| own.columns()).filter(|(of, ..)| *of == rel);
         let mut needed = BTreeSet::from_iter(read.map(|(_, column, _)| column));
-        if needed.contains(&ROW_ID_COLUMN) || evaluated.iter().any(|own| own.any(|part| matches!(part, Expr::RowId(_))))
+        if needed.contains(&ROW_ID_COLUMN)
+            || needed.contains(&PARTITION_ROW_KEY_COLUMN)
+            || evaluated.iter().any(|own| own.any(|part| matches!(part, Expr::RowId(_))))
         {
             return Err(NotShort("the row id of a changed row of a remote table"));
         }
@@ -65,13 +76,41 @@ impl Builder<'_> {
         for (child, key) in affected_keys(catalog, table, Event::Delete, &[]) {
             needed.extend(key.target_columns.iter().chain(key.columns.iter().filter(|_| child.oid == table.oid)));
         }
+        needed.extend(colocated_parents(catalog, table).flat_map(|key| &key.columns));
         let needs_all = target.routines_see_writes
+            || interleaved.is_some()
             || !table.triggers.is_empty()
+            || checks_rows
+            || table.is_in_partition_tree()
             || checks.iter().any(|check| check.view)
             || table.live_columns().any(|(_, column)| column.generated);
-        let others = table.live_columns().map(|(at, _)| at).filter(|at| !table.primary_key().contains(at));
+        let others = table
+            .live_columns()
+            .map(|(at, _)| at)
+            .filter(|at| table.is_partitioned() || !table.primary_key().contains(at));
         target.old_columns = others.filter(|at| needs_all || needed.contains(at)).collect();
         Ok(Some(target))
+    }
+
+    /// Returns the key query of an interleaved write. The old row counts as a part of its key.
+    pub(super) fn fetched_key_query(
+        &self,
+        written: (&Arc<Table>, RelId),
+        found: KeyQuery,
+        target: &RemoteTarget,
+    ) -> Planned<KeyQuery> {
+        let mut columns = select_list(&found.query)?;
+        columns.splice(found.key_columns..found.key_columns, old_row(written, target));
+        let query = self.over_fetched_target(with_select_list(found.query, columns));
+        Ok(KeyQuery { query, key_columns: found.key_columns + target.old_columns.len(), ..found })
+    }
+
+    /// Replaces the written table in a row query by its fetched rows.
+    pub(super) fn over_fetched_target(&self, query: Query) -> Query {
+        let mut statement = Statement::Query(Box::new(query));
+        self.planner.fetched_targets.iter().for_each(|targets| statement.substitute_rows(targets));
+        let Statement::Query(query) = statement else { unreachable!("substitution keeps the kind of a statement") };
+        *query
     }
 
     pub(super) fn remote_change<'s>(

@@ -12,9 +12,12 @@ pub(super) mod upsert;
 
 use std::sync::Arc;
 
+use cairn_base::SpaceId;
+use cairn_sql_binder::tree::{LockWait, RelId};
+use cairn_sql_catalog::partition::ColumnMap;
 use cairn_sql_catalog::schema::{Deferral, Table};
 use cairn_sql_catalog::trigger::{Event, Trigger};
-use cairn_sql_types::{Datum, SqlError};
+use cairn_sql_types::{Datum, SqlError, SqlState};
 use rustc_hash::FxHashSet;
 
 use self::request::{Enforcement, RemoteRequest, RowBatch, RowFilter};
@@ -24,7 +27,8 @@ use super::row_writer::RowWriter;
 use super::triggers::{Timing, live_part};
 use crate::api::Stop;
 use crate::eval::Source;
-use crate::exec::register::bytes_of;
+use crate::exec::lock::RowLock;
+use crate::exec::register::{RegisterId, bytes_of};
 use crate::exec::{Context, Execution, Memory};
 use crate::plan::{Check, WriteTable};
 use crate::request::{Answer, Request};
@@ -43,6 +47,10 @@ pub(crate) struct RemoteTarget {
     pub(crate) routines_see_writes: bool,
     /// Whether the shards can run DO UPDATE.
     pub(crate) shards_update: bool,
+    /// Whether the table is a partition of the statement's target.
+    pub(crate) is_routed: bool,
+    /// The written relation, if the plan is interleaved.
+    pub(crate) interleaved: Option<RelId>,
 }
 
 /// An existing row of a remote table.
@@ -72,13 +80,19 @@ pub(crate) struct RemoteWrites {
     enforced: Enforcement,
     /// The number of calls and trigger events that have written to the table.
     nested_writes: u64,
+    is_interleaved: bool,
 }
 
 impl RemoteTarget {
     /// Returns the old row that an input row contains.
     pub(super) fn old_row(&self, table: &Table, input: &[Datum]) -> RemoteRow {
-        let (key, old) = input.split_at(table.primary_key().len().max(1));
         let mut values = vec![Datum::Null; table.columns.len()];
+        if table.is_partitioned() {
+            // The key consists of the partition and the row's key there.
+            self.old_columns.iter().zip(&input[2..]).for_each(|(column, value)| values[*column] = value.clone());
+            return RemoteRow { values, read_at: 0 };
+        }
+        let (key, old) = input.split_at(table.primary_key().len().max(1));
         let columns = table.primary_key().iter().zip(key).chain(self.old_columns.iter().zip(old));
         columns.for_each(|(column, value)| values[*column] = value.clone());
         values.extend(table.primary_key().is_empty().then(|| key[0].clone()));
@@ -90,6 +104,16 @@ impl RemoteRow {
     /// Wraps a row that has just been read.
     pub(super) fn new(values: Vec<Datum>, cx: &Context<'_, '_>) -> Self {
         Self { values, read_at: cx.state.remote.as_ref().map_or(0, |remote| remote.nested_writes) }
+    }
+
+    /// Converts a row of a partitioned table. If the partition has no primary key, `key` is the big-endian row id.
+    pub(super) fn convert_to_partition(&mut self, map: &ColumnMap, key: &[u8]) -> Result<(), SqlError> {
+        self.values = map.to_partition(std::mem::take(&mut self.values));
+        if map.partition.primary_key().is_empty() {
+            let id = key.try_into().map_err(|_| SqlError::internal("remote row has no row id"))?;
+            self.values.push(Datum::Int8(i64::from_be_bytes(id)));
+        }
+        Ok(())
     }
 
     /// Reads the row again if a nested statement has written to its table. Returns whether it is unchanged. If it has
@@ -120,7 +144,13 @@ impl Execution {
         Some((remote.table.as_ref()?, remote.has_unstored_rows()))
     }
 
-    /// Records that a nested statement has written to that table.
+    /// Returns whether writes to other remote tables may be in progress too.
+    #[doc(hidden)]
+    pub fn interleaves_remote_writes(&self) -> bool {
+        self.state.remote.as_ref().is_some_and(|remote| remote.is_interleaved)
+    }
+
+    /// Records that a nested statement may have written to such a table.
     #[doc(hidden)]
     pub fn record_nested_write(&mut self) {
         self.state.remote.iter_mut().for_each(|remote| remote.nested_writes += 1);
@@ -139,11 +169,32 @@ pub(super) fn ask(cx: &mut Context<'_, '_>, request: impl FnOnce() -> RemoteRequ
     }
 }
 
+/// Locks the fetched row in a register on its shard. Returns `false` if the row is skipped.
+///
+/// A row that differs from the fetched one was changed by this statement, or was locked by another transaction while
+/// the statement ran. The session rules the latter out for a clause that waits.
+pub(crate) fn lock_fetched_row(lock: &RowLock, register: RegisterId, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
+    let row = cx.state.registers[register].values().to_vec();
+    let filter = || RowFilter::Selected(row.clone(), lock.strength, lock.wait);
+    let now = ask(cx, || RemoteRequest::Lock(lock.table.clone(), filter()))?.pop();
+    let is_same = now.is_some_and(|now| now.iter().zip(&row).all(|(now, old)| now.is_same_as(old)));
+    if !is_same && lock.wait == LockWait::NoWait {
+        let message = format!("could not obtain lock on row in relation \"{}\"", lock.table.name);
+        return Err(SqlError::new(SqlState::LOCK_NOT_AVAILABLE, message).into());
+    }
+    Ok(is_same)
+}
+
 /// Starts the rows of a statement or of a referential action.
 pub(super) fn begin_rows(table: &Arc<Table>, are_several: bool, is_observed: bool, cx: &mut Context<'_, '_>) {
     let remote = state(cx);
     (remote.table, remote.has_several_rows, remote.is_observed) = (Some(table.clone()), are_several, is_observed);
     remote.is_large = false;
+}
+
+/// Stores each further row at once, because a trigger of its partition may access tables.
+pub(super) fn observe_rows(cx: &mut Context<'_, '_>) {
+    state(cx).is_observed = true;
 }
 
 /// Returns whether a trigger that runs while a row is written may access tables.
@@ -229,14 +280,28 @@ impl RowWriter {
     /// Starts the rows of a statement whose target is remote.
     pub(super) fn begin_remote(&self, remote: &RemoteTarget, cx: &mut Context<'_, '_>) {
         let (target, replica) = (&self.plan.schema.tables[0], cx.exec.replica);
+        state(cx).is_interleaved = remote.interleaved.is_some();
         let is_observed = remote.routines_see_writes
+            || remote.interleaved.is_some()
             || self.plan.actions.iter().any(|action| is_observed(target, action.event, &action.columns, replica));
         begin_rows(&target.shape.table, !remote.is_single_row && cx.given.len() != 1, is_observed, cx);
+    }
+
+    /// In an interleaved plan, returns the key by which the other writes recognize a row of the target.
+    fn interleaved_key(&self, row: &[Datum]) -> Option<(SpaceId, Vec<u8>)> {
+        self.plan.remote.as_ref()?.interleaved?;
+        let (shape, mut key) = (&self.plan.schema.tables[0].shape, Vec::new());
+        let encoded = match shape.has_row_id() {
+            true => super::encode_given(shape, row.get(shape.table.columns.len()..)?, &mut key),
+            false => shape.primary_key(&Source::Values(row), &mut key),
+        };
+        encoded.ok().map(|()| (shape.table.space, key))
     }
 
     /// Inserts a row into a remote target, and moves it to the target register.
     pub(super) fn insert_remote(&mut self, row: &mut Vec<Datum>, cx: &mut Context<'_, '_>) -> Result<(), Stop> {
         self.step(cx, |plan, writer, _| Ok(writer.prepare_remote_row(0, row, &plan.checks)?))?;
+        cx.state.changed.extend(self.interleaved_key(row));
         self.queue_after_insert(row, cx);
         let (table, timing) = (&self.plan.schema.tables[0].shape.table, Timing::after_row(Event::Insert, &[]));
         state(cx).is_due = buffer(table, timing, [None, Some(row.clone())], self.plan.merge.is_some(), cx)?;
@@ -254,9 +319,13 @@ impl RowWriter {
         let (queued, is_action) = (self.events.len(), change.origin == Origin::Action);
         let (new, arbiter) = self.step(cx, |plan, writer, _| {
             let Some(values) = &change.values else {
-                return writer.queue_child_actions(change.table, &Source::Values(old), None).map(|()| (None, None));
+                let moved = change.moved_to.as_deref().map(Source::Values);
+                return writer
+                    .queue_child_actions(change.table, &Source::Values(old), moved.as_ref())
+                    .map(|()| (None, None));
             };
-            let (mut new, checks): (_, &[Check]) = (old.to_vec(), if is_action { &[] } else { &plan.checks });
+            let checks: &[Check] = if is_action { &plan.schema.tables[change.table].checks } else { &plan.checks };
+            let mut new = old.to_vec();
             values.iter().for_each(|(column, value)| new[*column] = value.clone());
             writer.prepare_remote_row(change.table, &mut new, checks)?;
             writer.queue_child_actions(change.table, &Source::Values(old), Some(&Source::Values(&new)))?;
@@ -277,13 +346,24 @@ impl RowWriter {
         if !is_action {
             cx.register(plan.target).values_mut().extend_from_slice(new.as_deref().unwrap_or(old));
             cx.state.changed.extend((change.origin != Origin::Conflict).then(|| (table.space, change.key.clone())));
+            cx.state.changed.extend(self.interleaved_key(old));
+        }
+        if is_action && table.partition_of().is_some() {
+            // The action copies these rows to the transition tables of an ancestor.
+            let buffers = &mut cx.exec.scratch.write;
+            for (row, buffer) in [(old, &mut buffers.old), (new.as_deref().unwrap_or(old), &mut buffers.new)] {
+                buffer.clear();
+                table.layout.encode(&row[..table.columns.len()], buffer).map_err(SqlError::from)?;
+            }
         }
         if timing.needs_row(target, cx.exec.replica) {
             let rows = [Some(old), new.as_deref()].map(|row| row.map(|row| live_part(table, row)));
             self.queue_after_row(change.table, timing, rows, cx);
         }
         let may_split = changes_keys || matches!(change.origin, Origin::Merge | Origin::Conflict);
-        let is_due = buffer(table, timing, [Some(old.to_vec()), new], may_split, cx)? || has_changed_key;
+        let is_due =
+            buffer(table, timing, [Some(old.to_vec()), new.or_else(|| change.moved_to.clone())], may_split, cx)?
+                || has_changed_key;
         state(cx).is_due = is_due && !must_wait || change.origin == Origin::Conflict;
         Ok(())
     }

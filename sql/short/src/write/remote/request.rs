@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use cairn_sql_binder::tree::{LockStrength, LockWait, RelId};
 use cairn_sql_catalog::schema::{ForeignKey, Table};
 use cairn_sql_catalog::trigger::Event;
 use cairn_sql_types::Datum;
@@ -17,6 +18,8 @@ pub enum RemoteRequest {
     /// Inserts rows into the statement's target under its ON CONFLICT clause. The answer has each written row, followed
     /// by its `xmax`.
     Upsert {
+        /// The target, or the partition of it to which the rows belong.
+        table: Arc<Table>,
         /// The proposed rows.
         rows: Vec<Vec<Datum>>,
         /// Whether the shards run DO UPDATE. Otherwise they skip conflicting rows.
@@ -27,6 +30,8 @@ pub enum RemoteRequest {
     /// Locks rows. The answer has their newest versions in key order. For a local table it is empty, and the session
     /// only prepares for the operator's own search.
     Lock(Arc<Table>, RowFilter),
+    /// In an interleaved plan, a request that depends on the ON CONFLICT clause of the INSERT into this relation.
+    OfInsert(RelId, Box<RemoteRequest>),
 }
 
 /// The rows to lock.
@@ -34,6 +39,8 @@ pub enum RemoteRequest {
 pub enum RowFilter {
     /// The row with the key of this one.
     SameKey(Vec<Datum>),
+    /// The same, for a locking clause with this mode and wait policy.
+    Selected(Vec<Datum>, LockStrength, LockWait),
     /// The row with which this proposed row conflicts.
     Conflicting(Vec<Datum>),
     /// The rows that reference these values.
@@ -65,5 +72,6 @@ pub struct RowBatch {
     /// Whether other batches belong to the same write, so that the table's references to itself need not hold yet.
     pub is_partial: bool,
     /// The old and the new version of each row. Columns that the write neither reads nor changes may be NULL in both.
+    /// A deleted row has a new version if an update moves it to another partition.
     pub rows: Vec<[Option<Vec<Datum>>; 2]>,
 }

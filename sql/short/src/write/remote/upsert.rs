@@ -10,8 +10,10 @@ use super::{ask, charge, state};
 use crate::api::Stop;
 use crate::exec::Context;
 use crate::exec::register::bytes_of;
+use crate::plan::Check;
 use crate::write::conflict;
 use crate::write::operator::WritePlan;
+use crate::write::routing::Router;
 use crate::write::row_writer::RowWriter;
 use crate::write::rows::Writer;
 
@@ -49,7 +51,23 @@ pub(super) fn arbiter_key(plan: &WritePlan, writer: &Writer<'_>, row: &[Datum]) 
     let (Some(arbiter), mut key) = (arbiter, Vec::new()) else { return Ok(None) };
     // The shard rejects a primary key with NULL.
     let has_key = !writer.shape(0).table.primary_key().iter().any(|column| row[*column].is_null());
-    Ok((has_key && conflict::encode(writer, *arbiter, row, &mut key)?).then_some(key))
+    let has_key = has_key && conflict::encode(writer, *arbiter, row, &mut key)?;
+    // The writes of an interleaved plan share one set of keys.
+    key.extend(plan.remote.iter().filter_map(|own| own.interleaved).flat_map(|rel| rel.0.to_be_bytes()));
+    Ok(has_key.then_some(key))
+}
+
+/// Names the INSERT that makes a request, if the statement may have several.
+fn of_insert(plan: &WritePlan, request: RemoteRequest) -> RemoteRequest {
+    match plan.remote.as_ref().and_then(|own| own.interleaved) {
+        Some(rel) => RemoteRequest::OfInsert(rel, Box::new(request)),
+        None => request,
+    }
+}
+
+/// Returns the constraints, which apply to proposed rows, and the check options of views, which apply to written ones.
+fn split_checks(plan: &WritePlan) -> (&[Check], &[Check]) {
+    plan.checks.split_at(plan.checks.partition_point(|check| !check.view))
 }
 
 /// Returns whether the operator runs DO UPDATE.
@@ -69,7 +87,7 @@ impl Upsert {
         cx: &mut Context<'_, '_>,
     ) -> Result<Option<Box<Self>>, Stop> {
         let key = writer.step(cx, |plan, writer, _| {
-            writer.prepare_remote_row(0, row, &[])?;
+            writer.prepare_remote_row(0, row, split_checks(plan).0)?;
             Ok(arbiter_key(plan, writer, row)?)
         })?;
         if key.is_some_and(|key| state(cx).affected.contains(&key)) {
@@ -77,7 +95,13 @@ impl Upsert {
         }
         charge(bytes_of(row), cx)?;
         state(cx).proposed.push(std::mem::take(row));
-        Ok(if state(cx).is_observed || operator_updates(&writer.plan, cx) { Self::take(false, cx) } else { None })
+        // The next row may belong to another partition.
+        let is_routed = writer.plan.remote.as_ref().is_some_and(|own| own.is_routed);
+        Ok(if is_routed || state(cx).is_observed || operator_updates(&writer.plan, cx) {
+            Self::take(false, cx)
+        } else {
+            None
+        })
     }
 
     /// Takes the rows that have been proposed, if there are any.
@@ -91,6 +115,7 @@ impl Upsert {
     pub(in crate::write) fn advance(
         &mut self,
         writer: &mut RowWriter,
+        router: Option<&mut Router>,
         cx: &mut Context<'_, '_>,
     ) -> Result<Upserted, Stop> {
         let plan = writer.plan.clone();
@@ -101,7 +126,8 @@ impl Upsert {
                     let is_partial = !self.is_last && state(cx).has_several_rows;
                     let written = ask(cx, || {
                         let rows = if by_operator { self.rows.clone() } else { std::mem::take(&mut self.rows) };
-                        RemoteRequest::Upsert { rows, updates: !by_operator, is_partial }
+                        let table = plan.schema.tables[0].shape.table.clone();
+                        of_insert(&plan, RemoteRequest::Upsert { table, rows, updates: !by_operator, is_partial })
                     })?;
                     if by_operator && written.is_empty() {
                         Stage::LockConflict
@@ -111,10 +137,14 @@ impl Upsert {
                 }
                 Stage::LockConflict => {
                     let (table, row) = (&plan.schema.tables[0].shape.table, &mut self.rows[0]);
-                    let found =
-                        ask(cx, || RemoteRequest::Lock(table.clone(), RowFilter::Conflicting(row.clone())))?.pop();
+                    let request = || RemoteRequest::Lock(table.clone(), RowFilter::Conflicting(row.clone()));
+                    let found = ask(cx, || of_insert(&plan, request()))?.pop();
                     if let Some((found, update)) = found.zip(plan.conflict_update()) {
+                        if writer.interleaved_key(&found).is_some_and(|key| cx.state.changed.contains(&key)) {
+                            return Err(crate::distributed::affects_row_twice().into());
+                        }
                         *cx.register(plan.target).values_mut() = found;
+                        router.map_or(Ok(()), |router| router.conflicted(row, cx))?;
                         cx.register(update.excluded).values_mut().append(row);
                         return Ok(Upserted::Conflict);
                     }
@@ -125,6 +155,7 @@ impl Upsert {
                     let Some(row) = rows.as_mut_slice().first_mut() else { return Ok(Upserted::Done) };
                     finish_row(row, writer, cx)?;
                     rows.next();
+                    router.map_or(Ok(()), |router| router.inserted(cx))?;
                     return Ok(Upserted::Row);
                 }
             };
@@ -137,12 +168,13 @@ impl Upsert {
 /// Checks a row that a shard has written, queues its triggers and moves it to the target register.
 fn finish_row(row: &mut Vec<Datum>, writer: &mut RowWriter, cx: &mut Context<'_, '_>) -> Result<(), Stop> {
     let key = writer.step(cx, |plan, writer, _| {
-        writer.prepare_remote_row(0, row, &plan.checks)?;
+        writer.prepare_remote_row(0, row, split_checks(plan).1)?;
         Ok(arbiter_key(plan, writer, row)?)
     })?;
     state(cx).affected.extend(key);
     let is_update = !matches!(row.pop(), Some(Datum::Oid(0)));
     if !is_update {
+        cx.state.changed.extend(writer.interleaved_key(row));
         writer.queue_after_insert(row, cx);
     }
     writer.plan.set_xmax(is_update, cx);
