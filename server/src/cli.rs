@@ -3,6 +3,7 @@
 mod bake;
 mod check;
 mod dump;
+mod import_redis;
 mod plugin;
 mod replicate;
 mod sql;
@@ -60,6 +61,8 @@ enum Command {
     Move(replicate::Move),
     /// Keeps a read-only copy of a database in a second cluster, with its schema, roles and sequences.
     Copy(replicate::LiveCopy),
+    /// Loads the keys and function libraries of a Redis RDB file. Keys with the same names are replaced.
+    ImportRedis(import_redis::ImportRedis),
     /// Creates, tests and installs plugins.
     #[command(subcommand)]
     Plugin(plugin::PluginCommand),
@@ -335,6 +338,9 @@ struct Run {
     /// Address for Redis clients.
     #[arg(long, value_name = "ADDRESS")]
     redis_listen: Option<String>,
+    /// Address for Cassandra (CQL) clients.
+    #[arg(long, value_name = "ADDRESS")]
+    cql_listen: Option<String>,
     /// Unix socket for logins without a password (default: admin.sock in the data directory).
     #[arg(long, value_name = "PATH")]
     admin_sock: Option<String>,
@@ -390,6 +396,7 @@ impl Run {
             ("--pg-advertise", "instance.pg.advertise", self.pg_advertise.clone()),
             ("--http-listen", "instance.http_listen", self.http_listen.clone()),
             ("--redis-listen", "instance.redis.listen", self.redis_listen.clone()),
+            ("--cql-listen", "instance.cql.listen", self.cql_listen.clone()),
             ("--admin-sock", "instance.admin_socket", self.admin_sock.clone()),
             ("--backup-dir", "instance.backup_dir", self.backup_dir.clone()),
             ("--audit", "instance.audit", self.audit.clone()),
@@ -513,6 +520,7 @@ fn execute(
         Command::Check(check) => return check.run(engines),
         Command::Move(command) => return command.run(),
         Command::Copy(command) => return command.run(),
+        Command::ImportRedis(import) => return import.run(),
         Command::Bake(bake) => return bake.run(engines),
         Command::Dump(dump) => return dump.run(engines),
         Command::Config { command: ConfigCommand::Default } => {

@@ -63,6 +63,16 @@ impl RedisClient {
         self.send(words).and_then(|()| self.read())
     }
 
+    /// Runs a command whose reply is a binary string.
+    pub fn call_for_bytes(&mut self, words: &[&str]) -> Result<Vec<u8>> {
+        let mut line = String::new();
+        self.send(words).and_then(|()| self.0.read_line(&mut line))?;
+        let length: usize =
+            line.trim_matches(['$', '\r', '\n']).parse().map_err(|_| std::io::Error::other(line.clone()))?;
+        let mut bytes = vec![0; length + 2];
+        self.0.read_exact(&mut bytes).map(|()| bytes[..length].to_vec())
+    }
+
     /// Runs commands that are separated by `; `, and returns their replies in the same form.
     pub fn try_run(&mut self, commands: &str) -> Result<String> {
         let replies =

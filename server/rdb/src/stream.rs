@@ -86,6 +86,10 @@ pub(crate) fn read(input: &mut Input<impl Read>, tag: u8) -> Result<Stream> {
         (_, stream.max_deleted_id, stream.entries_added) = (id(input)?, id(input)?, input.length()? as i64);
     }
     stream.groups = input.counted(|input| read_group(input, tag))?;
+    // The first version has no counters, so they start from the entries that remain.
+    for group in stream.groups.iter_mut().filter(|_| tag == tag::STREAM_1) {
+        group.entries_read = stream.entries.partition_point(|(id, _)| *id <= group.last_id) as i64;
+    }
     let names: BTreeSet<&Bytes> = stream.groups.iter().map(|group| &group.name).collect();
     ensure(names.len() == stream.groups.len(), MALFORMED)?;
     ensure(count == stream.entries.len() as i64 && count <= stream.entries_added, MALFORMED)?;

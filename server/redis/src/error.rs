@@ -20,6 +20,8 @@ pub(crate) enum Error {
     Aborted(String),
     /// The transaction must be repeated after the schema of this database is created.
     MissingDatabase(u8),
+    /// The transaction must be rolled back and repeated at once.
+    Restart,
     /// The connection to the client or to the database has ended.
     Io(std::io::Error),
 }
@@ -59,7 +61,7 @@ impl Error {
             Self::Blocked(blocked) => return Ok(blocked.immediate),
             Self::Sql { state, message } if state == "42501" => format!("NOPERM {message}"),
             Self::Sql { state, message } => format!("ERR {message} (SQLSTATE {state})"),
-            Self::MissingDatabase(_) | Self::Io(_) => return Err(self),
+            Self::MissingDatabase(_) | Self::Restart | Self::Io(_) => return Err(self),
         };
         Ok(Reply::Error(text))
     }

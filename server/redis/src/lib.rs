@@ -1,15 +1,14 @@
 //! # cairn-redis: the Redis protocol over SQL tables
 //!
-//! Each Redis connection has a SQL session, and each command is a few prepared statements on the tables of
-//! `schema.sql`. The session is an ordinary PostgreSQL connection over a stream from the [`Connector`], so logins,
-//! privileges, the audit log and forwarding to a leader apply as for any client. The crate depends on no other Cairn
-//! crate. `docs/user/redis.md` is the manual.
+//! Each Redis connection has a session of `cairn-sql-access`, and each command reads and writes a few rows of the
+//! tables of `schema.sql`. Logins, privileges, the audit log and forwarding to a leader therefore apply as for any
+//! client. `docs/user/redis.md` is the manual.
 //!
 //! ```text
-//!   socket --> connection --> commands --> keyspace --> sql --> database
-//!                  ^             ^ v                               |
-//!                  |             lua (own threads)                 | NOTIFY, at commit
-//!                  +---- pubsub, waiters <---- notifications <-----+
+//!   socket --> connection --> commands --> keyspace --> store --> sql --> database
+//!                  ^             ^ v                                         |
+//!                  |             lua                                         | NOTIFY, at commit
+//!                  +---- pubsub, waiters <---- notifications <---------------+
 //! ```
 //!
 //! ## Invariants
@@ -22,8 +21,8 @@
 //!
 //! ## Reading order
 //!
-//! `schema.sql`, `connection`, `transaction`, `clock`, `keyspace`, `commands`, `notifications`, `maintenance`, `lua`,
-//! `sql_writes.sql`.
+//! `schema.sql`, `connection`, `transaction`, `clock`, `keyspace`, `store`, `commands`, `notifications`, `maintenance`,
+//! `lua`, `members.sql`, `sql_writes.sql`.
 
 mod args;
 mod client;
@@ -33,10 +32,13 @@ mod connection;
 mod error;
 mod eviction;
 mod glob;
+#[doc(hidden)]
+pub mod import;
 mod keyspace;
 mod lua;
 mod maintenance;
 mod notifications;
+mod presence;
 mod pubsub;
 mod quota;
 mod reply;
@@ -45,6 +47,9 @@ mod schema;
 mod server;
 mod settings;
 mod sql;
+mod stats;
+mod store;
+mod tracking;
 mod transaction;
 mod waiters;
 

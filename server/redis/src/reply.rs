@@ -1,7 +1,5 @@
 //! Replies, and their encoding in RESP2 and RESP3.
 
-use std::fmt::{Display, Write};
-
 use bytes::{BufMut, Bytes, BytesMut};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -11,6 +9,12 @@ pub(crate) enum Reply {
     Integer(i64),
     Bulk(Bytes),
     Double(f64),
+    /// A floating-point number that is already formatted.
+    Decimal(Bytes),
+    Boolean(bool),
+    BigNumber(Bytes),
+    /// Three letters that name a format, a colon, and the text.
+    Verbatim(Bytes),
     Null,
     NullArray,
     Array(Vec<Reply>),
@@ -44,25 +48,32 @@ impl Reply {
     /// Encodes a scalar, or the header of an aggregate. Returns the elements that must follow.
     pub(crate) fn encode(self, is_resp3: bool, output: &mut BytesMut) -> Vec<Self> {
         let mut header = |kind, count: usize, items| {
-            number_line(output, kind, count);
+            number_line(output, kind, count as i64);
             items
         };
         match self {
-            Self::Set(items) if is_resp3 => return header('~', items.len(), items),
-            Self::Push(items) if is_resp3 => return header('>', items.len(), items),
-            Self::Map(items) if is_resp3 => return header('%', items.len() / 2, items),
+            Self::Set(items) if is_resp3 => return header(b'~', items.len(), items),
+            Self::Push(items) if is_resp3 => return header(b'>', items.len(), items),
+            Self::Map(items) if is_resp3 => return header(b'%', items.len() / 2, items),
             Self::Pairs(items) if is_resp3 => {
-                return header('*', items.len() / 2, items.chunks(2).map(|pair| Self::Array(pair.to_vec())).collect());
+                return header(b'*', items.len() / 2, items.chunks(2).map(|pair| Self::Array(pair.to_vec())).collect());
             }
             Self::Array(items) | Self::Set(items) | Self::Push(items) | Self::Map(items) | Self::Pairs(items) => {
-                return header('*', items.len(), items);
+                return header(b'*', items.len(), items);
             }
             Self::Status(text) => text_line(output, b'+', &text),
             Self::Error(text) => text_line(output, b'-', text.as_bytes()),
-            Self::Integer(number) => number_line(output, ':', number),
-            Self::Bulk(bytes) => bulk(output, &bytes),
-            Self::Double(number) if is_resp3 => number_line(output, ',', format_double(number, 17)),
-            Self::Double(number) => bulk(output, format_double(number, 17).as_bytes()),
+            Self::Integer(number) => number_line(output, b':', number),
+            Self::Bulk(bytes) => bulk(output, b'$', &bytes),
+            Self::Double(number) if is_resp3 => text_line(output, b',', format_double(number, 17).as_bytes()),
+            Self::Double(number) => bulk(output, b'$', format_double(number, 17).as_bytes()),
+            Self::Boolean(flag) if is_resp3 => text_line(output, b'#', if flag { b"t" } else { b"f" }),
+            Self::Boolean(flag) => number_line(output, b':', flag.into()),
+            Self::BigNumber(digits) if is_resp3 => text_line(output, b'(', &digits),
+            Self::Decimal(digits) if is_resp3 => text_line(output, b',', &digits),
+            Self::Decimal(digits) | Self::BigNumber(digits) => bulk(output, b'$', &digits),
+            Self::Verbatim(text) if is_resp3 => bulk(output, b'=', &text),
+            Self::Verbatim(text) => bulk(output, b'$', &text[4..]),
             Self::Null | Self::NullArray if is_resp3 => output.put_slice(b"_\r\n"),
             Self::Null => output.put_slice(b"$-1\r\n"),
             Self::NullArray => output.put_slice(b"*-1\r\n"),
@@ -71,8 +82,20 @@ impl Reply {
     }
 }
 
-fn number_line(output: &mut BytesMut, kind: char, number: impl Display) {
-    write!(output, "{kind}{number}\r\n").expect("the buffer grows");
+/// Every element of a reply has such a line, and `write!` would take several times as long.
+fn number_line(output: &mut BytesMut, kind: u8, number: i64) {
+    let (mut line, mut start, mut rest) = (*b"----------------------\r\n", 22, number.unsigned_abs());
+    loop {
+        start -= 1;
+        line[start] = b'0' + (rest % 10) as u8;
+        rest /= 10;
+        if rest == 0 {
+            break;
+        }
+    }
+    start -= 1 + usize::from(number < 0);
+    line[start] = kind;
+    output.extend_from_slice(&line[start..]);
 }
 
 /// A line break in the text would let a client's argument forge a reply, so it becomes a space.
@@ -84,14 +107,17 @@ fn text_line(output: &mut BytesMut, kind: u8, text: &[u8]) {
     output.put_slice(b"\r\n");
 }
 
-fn bulk(output: &mut BytesMut, bytes: &[u8]) {
-    number_line(output, '$', bytes.len());
+fn bulk(output: &mut BytesMut, kind: u8, bytes: &[u8]) {
+    number_line(output, kind, bytes.len() as i64);
     output.put_slice(bytes);
     output.put_slice(b"\r\n");
 }
 
 /// Formats a number like C's `%g` with this many significant digits.
 pub(crate) fn format_double(number: f64, digits: i32) -> String {
+    if digits >= 14 && number.abs() < 1e14 && (number as i64 as f64).to_bits() == number.to_bits() {
+        return (number as i64).to_string();
+    }
     let scientific = format!("{number:.*e}", digits as usize - 1);
     let Some((mantissa, exponent)) = scientific.split_once('e') else { return scientific.to_lowercase() };
     let exponent: i32 = exponent.parse().expect("a formatted exponent");

@@ -10,15 +10,21 @@ use tokio::sync::{Mutex, watch};
 
 use crate::client::Clients;
 use crate::commands::Cursors;
+use crate::connection::{Watches, WriteQueues};
 use crate::error::{Error, Result};
 use crate::eviction::Memory;
 use crate::lua::Scripts;
 use crate::pubsub::Subscriptions;
 use crate::quota::{Quota, RoleUsage};
 use crate::settings::SettingsCache;
-use crate::sql::Session;
+use crate::sql::{Session, Source};
+use crate::stats::{SlowLog, Stats};
+use crate::tracking::Tracking;
 use crate::waiters::Waiters;
 use crate::{connection, maintenance, notifications, schema};
+
+/// The sessions that Redis clients leave free, unless that is more than a quarter of all.
+const RESERVED_SESSIONS: i64 = 10;
 
 /// A connection to a Redis client or to the database.
 pub trait ByteStream: AsyncRead + AsyncWrite + Unpin {}
@@ -58,15 +64,23 @@ pub struct Server {
     pub(crate) clients: Clients,
     pub(crate) subscriptions: Subscriptions,
     pub(crate) waiters: Waiters,
+    pub(crate) watches: Watches,
+    pub(crate) write_queues: WriteQueues,
     pub(crate) cursors: RefCell<Cursors>,
     pub(crate) scripts: Scripts,
     pub(crate) settings: SettingsCache,
     pub(crate) memory: Memory,
+    pub(crate) tracking: Tracking,
+    pub(crate) stats: RefCell<Stats>,
+    pub(crate) slow_log: RefCell<SlowLog>,
     /// Whether the instance receives published messages.
     pub(crate) is_listening: watch::Sender<bool>,
     /// Which Redis databases are known to have their schema.
     pub(crate) has_schema: [Cell<bool>; schema::DATABASES as usize],
-    connector: Box<dyn Connector>,
+    /// Whether maintenance should pack the edits of SQL in its next round.
+    pub(crate) needs_packing: Cell<bool>,
+    pub(crate) catalog_answers: schema::Answers,
+    source: Source,
     creating: Mutex<()>,
     usage: RoleUsage,
 }
@@ -74,19 +88,36 @@ pub struct Server {
 impl Server {
     /// Creates a server. The caller must also poll [`Self::run`].
     pub fn new(options: Options, connector: impl Connector + 'static) -> Rc<Self> {
+        Self::with_source(options, Source::Streams(Box::new(connector)))
+    }
+
+    /// Creates a server that calls the node directly. `has_tls` tells whether its clients' connections are encrypted.
+    #[doc(hidden)]
+    pub fn on_node(options: Options, connector: cairn_sql_access::Connector, has_tls: bool) -> Rc<Self> {
+        Self::with_source(options, Source::Node { connector, has_tls })
+    }
+
+    fn with_source(options: Options, source: Source) -> Rc<Self> {
         Rc::new(Self {
             options,
             started: Instant::now(),
             clients: Clients::default(),
             subscriptions: Subscriptions::default(),
             waiters: Waiters::default(),
+            watches: Watches::default(),
+            write_queues: WriteQueues::default(),
             cursors: RefCell::default(),
             scripts: Scripts::default(),
             settings: SettingsCache::default(),
             memory: Memory::default(),
+            tracking: Tracking::default(),
+            stats: RefCell::default(),
+            slow_log: RefCell::default(),
             is_listening: watch::Sender::new(false),
             has_schema: Default::default(),
-            connector: Box::new(connector),
+            needs_packing: Cell::new(true),
+            catalog_answers: Default::default(),
+            source,
             creating: Mutex::default(),
             usage: RoleUsage::default(),
         })
@@ -109,7 +140,7 @@ impl Server {
 
     pub(crate) async fn open_admin(&self) -> Result<Session> {
         let Options { database, superuser } = &self.options;
-        let mut session = Session::open(self.connector.connect_admin(), database, superuser, None).await?;
+        let mut session = self.source.open(None, database, superuser, None).await?;
         session.script("SET statement_timeout = 0; SET idle_session_timeout = 0").await?;
         Ok(session)
     }
@@ -117,17 +148,52 @@ impl Server {
     /// Opens the session of a client. Fails unless the role has the privileges of `redis_user`.
     pub(crate) async fn log_in(&self, peer: Peer, user: &str, password: Option<&[u8]>) -> Result<Session> {
         let role = if user == "default" { &self.options.superuser } else { user };
-        let mut session = Session::open(self.connector.connect(peer), &self.options.database, role, password).await?;
-        self.create_database(0).await?;
+        let mut session = self.source.open(Some(peer), &self.options.database, role, password).await?;
+        self.check_free_sessions(&mut session).await?;
+        if !self.has_schema[0].get() {
+            if schema::is_taken(&mut session, 0).await? {
+                self.create_database(0).await?;
+            } else if !schema::has_role(&mut session).await? {
+                let _creating = self.creating.lock().await;
+                schema::create_role(&mut self.open_admin().await?).await?;
+            }
+        }
         let is_member = "SELECT 1 WHERE pg_has_role(to_regrole('redis_user')::oid, 'USAGE') OR current_setting('is_superuser')::bool";
         if session.first(is_member, &[]).await?.is_none() {
             return Err(Error::Command(format!(
                 "NOPERM role \"{role}\" may not use Redis: grant it the role redis_user"
             )));
         }
-        self.settings.load(&mut session).await?;
+        if self.has_schema[0].get() {
+            self.settings.load(&mut session).await?;
+        }
         session.quota = Quota::read(&mut session, role, &self.usage).await?;
         Ok(session)
+    }
+
+    /// Refuses a client that would take one of the leader's last sessions, which remain for SQL. Only a session over a
+    /// connection counts towards that limit.
+    async fn check_free_sessions(&self, session: &mut Session) -> Result<()> {
+        let limit = session.integer("SELECT current_setting('max_connections')::bigint", &[]).await?;
+        self.clients.capacity.set(Some(limit as usize));
+        if session.inner.is_direct() {
+            return Ok(());
+        }
+        let used = session.integer("SELECT sum(numbackends)::bigint FROM pg_stat_database", &[]).await?;
+        if used > limit - RESERVED_SESSIONS.min(limit / 4) { Err(self.refuse_client()) } else { Ok(()) }
+    }
+
+    pub(crate) fn refuse_client(&self) -> Error {
+        self.stats.borrow_mut().rejected_connections += 1;
+        Error::general("max number of clients reached")
+    }
+
+    /// Prepares a schema that exists. Returns false while it is being restored.
+    pub(crate) async fn open_database(&self, database: u8) -> Result<bool> {
+        match self.create_database(database).await {
+            Err(Error::Command(_)) => Ok(false),
+            result => result.map(|()| true),
+        }
     }
 
     /// Creates the schema of a Redis database unless it exists.
@@ -137,6 +203,7 @@ impl Server {
             let _creating = self.creating.lock().await;
             if !has_schema.get() {
                 schema::create(&mut self.open_admin().await?, database).await?;
+                self.catalog_answers[usize::from(database)].iter().for_each(|answer| answer.set(None));
                 has_schema.set(true);
             }
         }

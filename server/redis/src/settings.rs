@@ -8,8 +8,16 @@ use crate::sql::Session;
 
 /// The event classes that `A` stands for.
 const ALL_CLASSES: &str = "g$lshzxetd";
-const POLICIES: [&str; 6] =
-    ["noeviction", "allkeys-lru", "volatile-lru", "allkeys-random", "volatile-random", "volatile-ttl"];
+const POLICIES: [&str; 8] = [
+    "noeviction",
+    "allkeys-lru",
+    "volatile-lru",
+    "allkeys-lfu",
+    "volatile-lfu",
+    "allkeys-random",
+    "volatile-random",
+    "volatile-ttl",
+];
 
 #[derive(Clone)]
 pub(crate) struct Settings {
@@ -19,11 +27,26 @@ pub(crate) struct Settings {
     pub(crate) memory_max: i64,
     pub(crate) policy: &'static str,
     pub(crate) script_millis: u32,
+    pub(crate) clients_max: usize,
+    /// Zero means no limit.
+    pub(crate) tracked_keys_max: usize,
+    /// A negative number turns the slow log off.
+    pub(crate) slow_micros: i64,
+    pub(crate) slow_entries_max: usize,
 }
 
 impl Default for Settings {
     fn default() -> Self {
-        Self { events: String::new(), memory_max: 0, policy: POLICIES[0], script_millis: 5_000 }
+        Self {
+            events: String::new(),
+            memory_max: 0,
+            policy: POLICIES[0],
+            script_millis: 5_000,
+            clients_max: 100_000,
+            tracked_keys_max: 1_000_000,
+            slow_micros: 10_000,
+            slow_entries_max: 128,
+        }
     }
 }
 
@@ -32,11 +55,19 @@ impl Settings {
         let invalid = |reason: &str| {
             Error::general(format!("CONFIG SET failed (possibly related to argument '{name}') - {reason}"))
         };
+        let number = |least: i64, most: i64| {
+            let number = value.parse::<i64>().ok().filter(|number| (least..=most).contains(number));
+            number.ok_or_else(|| invalid(&format!("argument must be between {least} and {most} inclusive")))
+        };
         match name {
+            "maxclients" => self.clients_max = number(1, 100_000)? as usize,
+            "tracking-table-max-keys" => self.tracked_keys_max = number(0, i64::MAX)? as usize,
+            "slowlog-log-slower-than" => self.slow_micros = number(-1, i64::MAX)?,
+            "slowlog-max-len" => self.slow_entries_max = number(0, 10_000)? as usize,
             "notify-keyspace-events" => {
-                let (letters, known) = (value.replace('A', ALL_CLASSES), format!("{ALL_CLASSES}KE"));
+                let (letters, known) = (value.replace('A', ALL_CLASSES), format!("{ALL_CLASSES}nKEm"));
                 if !letters.chars().all(|letter| known.contains(letter)) {
-                    return Err(invalid("Invalid event class character. Use 'Ag$lshzxeKEtd'."));
+                    return Err(invalid("Invalid event class character. Use 'Ag$lshzxeKEtmdn'."));
                 }
                 self.events = known.chars().filter(|letter| letters.contains(*letter)).collect();
             }
@@ -56,12 +87,17 @@ impl Settings {
     }
 
     /// Returns what `CONFIG GET` shows.
-    pub(crate) fn values(&self) -> [(&'static str, String); 7] {
+    pub(crate) fn values(&self) -> [(&'static str, String); 12] {
         [
             ("notify-keyspace-events", self.events.replace(ALL_CLASSES, "A")),
             ("maxmemory", self.memory_max.to_string()),
             ("maxmemory-policy", self.policy.to_owned()),
             ("lua-time-limit", self.script_millis.to_string()),
+            ("maxclients", self.clients_max.to_string()),
+            ("tracking-table-max-keys", self.tracked_keys_max.to_string()),
+            ("slowlog-log-slower-than", self.slow_micros.to_string()),
+            ("slowlog-max-len", self.slow_entries_max.to_string()),
+            ("latency-monitor-threshold", "0".to_owned()),
             ("databases", crate::schema::DATABASES.to_string()),
             ("proto-max-bulk-len", crate::request::VALUE_BYTES_MAX.to_string()),
             ("cluster-enabled", "no".to_owned()),

@@ -41,6 +41,20 @@ fn redis_clients_work_unmodified() {
     }
 }
 
+#[test]
+#[ignore = "run by `make clients`"]
+fn socket_io_spans_three_replicas() {
+    let mut cluster = cairn_tests::Cluster::default();
+    let urls = [(); 3].map(|()| {
+        let mut instance = cluster.another(3);
+        let port = cairn_tests::redis::listen(&mut instance);
+        cluster.admit(instance);
+        format!("redis://127.0.0.1:{port}")
+    });
+    cluster.wait_until_healthy(3);
+    assert!(run(scripts(&["socketio"], &[])[0].1.env("REDIS_URLS", urls.join(" "))));
+}
+
 /// Each consumer creates its slot if necessary and prints `ready`. It prints the ids that are inserted into `item` up to
 /// its argument, confirms them, and exits.
 #[test]

@@ -1,13 +1,12 @@
-//! Commands about the server and its clients.
+//! Commands about the server.
 
-use super::table::COMMANDS;
 use crate::args::{Args, text};
 use crate::error::{Result, ensure, fail, wrong_arity};
-use crate::keyspace::{KEY_BYTES_MAX, Keyspace};
+use crate::keyspace::Keyspace;
 use crate::reply::{OK, Reply};
-use crate::sql::Time;
+use crate::settings::{self, Settings};
 use crate::transaction::unix_time;
-use crate::{eviction, glob, schema, settings};
+use crate::{glob, tracking};
 
 /// The version whose behaviour is implemented. Clients choose their commands by it.
 pub(crate) const REDIS_VERSION: &str = "7.0.15";
@@ -35,32 +34,24 @@ pub(super) async fn cluster(_: &mut Keyspace, _: Args<'_>) -> Result<Reply> {
     fail("This instance has cluster support disabled")
 }
 
-pub(super) async fn command(_: &mut Keyspace, mut args: Args<'_>) -> Result<Reply> {
-    match (args.keyword().as_deref().unwrap_or("INFO"), args.rest) {
-        ("COUNT", []) => Ok(COMMANDS.len().into()),
-        ("LIST", []) => Ok(Reply::array(COMMANDS.iter().map(|command| command.name))),
-        (other, _) => args.bad_subcommand(other, &["COUNT", "LIST"]),
-    }
+pub(super) async fn role(_: &mut Keyspace, _: Args<'_>) -> Result<Reply> {
+    Ok(Reply::Array(vec!["master".into(), Reply::Integer(0), Reply::Array(Vec::new())]))
 }
 
-pub(super) async fn client(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply> {
-    let client = &db.client;
-    match (args.keyword().unwrap_or_default().as_str(), args.rest) {
-        ("ID", []) => Ok(client.id.into()),
-        ("SETNAME", [name]) => client.set_name(name).map(|()| OK),
-        ("GETNAME", []) => Ok(Some(client.name.borrow().clone()).filter(|name| !name.is_empty()).into()),
-        ("INFO", []) => Ok(client.describe().into()),
-        ("LIST", []) => {
-            Ok(db.server.clients.connected.borrow().values().map(|client| client.describe()).collect::<String>().into())
-        }
-        (other, _) => args.bad_subcommand(other, &["ID", "SETNAME", "GETNAME", "INFO", "LIST"]),
-    }
+/// An acknowledged write is already on a majority, so this returns at once how many followers such a majority has.
+pub(super) async fn wait(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply> {
+    args.integer()?;
+    ensure(args.at_least(i64::MIN, "timeout is not an integer or out of range")? >= 0, "timeout is negative")?;
+    let sql =
+        "SELECT coalesce(min(greatest((replicas + arbiters) / 2 - arbiters, 0)), 0)::bigint FROM cairn_replicaset";
+    Ok(db.sql.integer(sql, &[]).await?.into())
 }
 
 pub(super) async fn config(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply> {
-    let mut settings = settings::read(&mut db.sql).await?;
+    let mut settings = if db.has_database(0).await? { settings::read(&mut db.sql).await? } else { Settings::default() };
     match (args.keyword().unwrap_or_default().as_str(), args.pairs()) {
         ("GET", _) if !args.rest.is_empty() => {
+            settings.clients_max = db.server.clients.limit(&settings);
             let is_wanted = |name: &str| {
                 args.rest
                     .iter()
@@ -77,90 +68,23 @@ pub(super) async fn config(db: &mut Keyspace, mut args: Args<'_>) -> Result<Repl
         ("SET", Ok(pairs)) => {
             let pairs = pairs.iter().map(|[name, value]| (text(name).to_ascii_lowercase(), text(value)));
             pairs.clone().try_for_each(|(name, value)| settings.set(&name, &value))?;
+            db.require_database(0)?;
             for (name, value) in pairs {
                 let sql = "INSERT INTO redis.settings VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET value = $2";
                 db.sql.execute(sql, &[&&*name, &&*value]).await?;
             }
+            tracking::enforce_limit(&db.server, settings.tracked_keys_max);
             db.transaction.settings = Some(settings);
             Ok(OK)
         }
-        (other, _) => args.bad_subcommand(other, &["GET", "SET"]),
-    }
-}
-
-pub(super) async fn memory(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply> {
-    match (args.keyword().unwrap_or_default().as_str(), args.rest) {
-        ("USAGE", [key]) if db.find_any(key).await?.is_none() => Ok(Reply::Null),
-        ("USAGE", [key]) => Ok(eviction::size(&mut db.sql, Some(key)).await?.into()),
-        (other, _) => args.bad_subcommand(other, &["USAGE"]),
-    }
-}
-
-pub(super) async fn publish(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply> {
-    let channel = args.next()?;
-    ensure(channel.len() <= KEY_BYTES_MAX, "the channel is longer than 2048 bytes")?;
-    db.transaction.outbox.publish(channel, args.next()?);
-    db.transaction.outbox.check_size()?;
-    Ok(db.server.subscriptions.receivers(channel).into())
-}
-
-pub(super) async fn pubsub(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply> {
-    let channels = &db.server.subscriptions.channels;
-    match (args.keyword().unwrap_or_default().as_str(), args.rest) {
-        ("CHANNELS", []) => Ok(Reply::array(channels.names())),
-        ("CHANNELS", [pattern]) => {
-            glob::check(pattern)?;
-            Ok(Reply::array(channels.names().iter().filter(|name| glob::matches(pattern, name))))
+        ("RESETSTAT", _) if args.rest.is_empty() => {
+            db.server.memory.evicted.set(0);
+            db.server.memory.expired.set(0);
+            db.server.stats.take();
+            Ok(OK)
         }
-        ("NUMSUB", names) => {
-            Ok(Reply::Array(names.iter().flat_map(|name| [name.into(), channels.subscribers(name).into()]).collect()))
-        }
-        ("NUMPAT", []) => Ok(db.server.subscriptions.patterns.names().len().into()),
-        (other, _) => args.bad_subcommand(other, &["CHANNELS", "NUMPAT"]),
+        // `CONFIG SET` has already stored the settings.
+        ("REWRITE", _) if args.rest.is_empty() => Ok(OK),
+        (other, _) => args.bad_subcommand(other, &["GET", "RESETSTAT", "REWRITE", "SET"]),
     }
-}
-
-pub(super) async fn info(db: &mut Keyspace, args: Args<'_>) -> Result<Reply> {
-    let is_named = |name: &str| args.rest.iter().any(|word| word.eq_ignore_ascii_case(name.as_bytes()));
-    let (is_all, is_default) = (is_named("all") || is_named("everything"), args.rest.is_empty() || is_named("default"));
-    let (server, settings) = (db.server.clone(), db.server.settings.get().clone());
-    let (version, process, uptime) =
-        (env!("CARGO_PKG_VERSION"), std::process::id(), server.started.elapsed().as_secs());
-    let identity = format!("redis_version:{REDIS_VERSION}\ncairn_version:{version}\nredis_mode:standalone\n");
-    let used = server.memory.used.get().map(|used| format!("used_memory:{used}\n")).unwrap_or_default();
-    let mut sections = vec![
-        ("Server", format!("{identity}process_id:{process}\nuptime_in_seconds:{uptime}\n")),
-        (
-            "Clients",
-            format!(
-                "connected_clients:{}\nblocked_clients:{}\n",
-                server.clients.connected.borrow().len(),
-                server.waiters.count()
-            ),
-        ),
-        ("Memory", format!("{used}maxmemory:{}\nmaxmemory_policy:{}\n", settings.memory_max, settings.policy)),
-        ("Persistence", "loading:0\n".to_owned()),
-        ("Stats", format!("total_connections_received:{}\n", server.clients.last_id.get())),
-        ("Replication", "role:master\n".to_owned()),
-        ("Cluster", "cluster_enabled:0\n".to_owned()),
-    ];
-    sections.retain(|(name, _)| is_all || is_default || is_named(name));
-    // Many clients send a plain INFO when they connect, which must not count all keys.
-    if is_all || is_named("keyspace") {
-        sections.push(("Keyspace", count_keys(db).await?));
-    }
-    let sections: Vec<String> = sections.iter().map(|(name, lines)| format!("# {name}\n{lines}")).collect();
-    Ok(sections.join("\n").replace('\n', "\r\n").into())
-}
-
-async fn count_keys(db: &mut Keyspace) -> Result<String> {
-    let mut lines = String::new();
-    for database in schema::existing(&mut db.sql).await? {
-        let schema = schema::name(database);
-        let sql = format!("SELECT count(*), count(expires_at) FROM {schema}.keys WHERE (expires_at < $1) IS NOT TRUE");
-        if let Some(row) = db.sql.first(&sql, &[&Time(db.now())]).await?.filter(|row| row.integer(0) > 0) {
-            lines += &format!("db{database}:keys={},expires={}\n", row.integer(0), row.integer(1));
-        }
-    }
-    Ok(lines)
 }

@@ -5,15 +5,12 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use tokio::task::coop::consume_budget;
 
-use super::members;
+use super::members::{self, LOOKUP_COST};
 use crate::args::{Args, float};
 use crate::error::{Result, SYNTAX, ensure, fail, wrong_type};
 use crate::keyspace::{Entry, Keyspace, Kind};
 use crate::reply::Reply;
-use crate::sql::Row;
-
-/// How many rows of a scan cost as much as one lookup.
-const LOOKUP_COST: i64 = 16;
+use crate::store::Member;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Operation {
@@ -40,16 +37,16 @@ type Scores = HashMap<Bytes, f64>;
 impl Input {
     /// Returns the weighted members. If only a few `candidates` matter, it looks up just those.
     async fn read(&self, db: &mut Keyspace, candidates: Option<&Scores>) -> Result<Scores> {
-        let (mut rows, mut scores) = (Vec::<Row>::new(), Scores::new());
+        let (mut found, mut scores) = (Vec::<Member>::new(), Scores::new());
         if let Some(candidates) = candidates.filter(|names| names.len() as i64 * LOOKUP_COST < self.entry.count) {
             for name in candidates.keys() {
-                rows.extend(members::read(db, Some(&self.entry), name).await?);
+                found.extend(self.entry.get(db, name).await?);
             }
         } else if self.entry.count > 0 {
-            rows = members::read_all(db, &self.entry).await?;
+            found = self.entry.all(db).await?;
         }
-        for row in rows {
-            scores.insert(row.bytes(0), self.weight * if self.entry.kind == Kind::Set { 1.0 } else { row.float(1) });
+        for member in found {
+            scores.insert(member.name, self.weight * if self.entry.kind == Kind::Set { 1.0 } else { member.score });
             consume_budget().await;
         }
         Ok(scores)
@@ -109,6 +106,10 @@ pub(super) async fn combine(
         return Ok(if limit > 0 { members.len().min(limit) } else { members.len() }.into());
     }
     if kind == Kind::Set {
+        // Redis returns small sets of integers in numeric order.
+        if members.len() <= 512 {
+            members.sort_by_cached_key(|(name, _)| crate::args::integer(name).ok());
+        }
         return Ok(Reply::Set(members.into_iter().map(|(name, _)| name.into()).collect()));
     }
     // Adding zero makes a negative zero equal to the positive one.

@@ -9,7 +9,7 @@ use crate::args::Args;
 use crate::error::{Result, SYNTAX, ensure, fail};
 use crate::keyspace::Keyspace;
 use crate::reply::Reply;
-use crate::sql::Row;
+use crate::store::Member;
 
 pub(super) async fn xack(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply> {
     let mut acknowledged = 0;
@@ -71,13 +71,13 @@ impl<'a> Claim<'a> {
         (now - pending.delivered_at).max(0) >= self.idle_min
     }
 
-    /// Gives the entry in `row`, which has had `deliveries` deliveries, to the consumer.
-    async fn apply(&self, db: &mut Keyspace, group: &Group, row: &Row, deliveries: i64) -> Result<Reply> {
-        let (id, consumer) = (row.stream_id(0), self.consumer.clone());
+    /// Gives an entry, which has had `deliveries` deliveries, to the consumer.
+    async fn apply(&self, db: &mut Keyspace, group: &Group, entry: &Member, deliveries: i64) -> Result<Reply> {
+        let (id, consumer) = (entry.id(), self.consumer.clone());
         let deliveries = self.deliveries.unwrap_or(deliveries.saturating_add(i64::from(!self.returns_only_ids)));
         group.see_consumer(db, &consumer).await?;
         group.save_pending(db, &Pending { id, consumer, delivered_at: self.delivered_at, deliveries }).await?;
-        Ok(if self.returns_only_ids { stream_id::format(id).into() } else { entry_reply(row) })
+        Ok(if self.returns_only_ids { stream_id::format(id).into() } else { entry_reply(entry) })
     }
 }
 
@@ -103,17 +103,19 @@ pub(super) async fn xclaim(db: &mut Keyspace, mut args: Args<'_>) -> Result<Repl
         claim.delivered_at = now;
     }
     if last_id > group.last_id {
-        group.set_last_id(db, last_id);
+        group.set_position(db, last_id, group.entries_read);
     }
     let mut claimed = Vec::new();
     for id in ids {
-        let Some(row) = group.stream.read_one(db, id).await? else {
+        let Some(entry) = group.stream.read_one(db, id).await? else {
             group.acknowledge(db, id).await?;
             continue;
         };
         match group.pending(db, (id, id), None, 0, 1).await?.pop() {
-            Some(old) if claim.is_due(&old, now) => claimed.push(claim.apply(db, &group, &row, old.deliveries).await?),
-            None if forces => claimed.push(claim.apply(db, &group, &row, 1).await?),
+            Some(old) if claim.is_due(&old, now) => {
+                claimed.push(claim.apply(db, &group, &entry, old.deliveries).await?)
+            }
+            None if forces => claimed.push(claim.apply(db, &group, &entry, 1).await?),
             _ => {}
         }
     }
@@ -141,8 +143,8 @@ pub(super) async fn xautoclaim(db: &mut Keyspace, mut args: Args<'_>) -> Result<
             break;
         }
         match group.stream.read_one(db, old.id).await? {
-            Some(row) if claim.is_due(&old, db.now()) => {
-                claimed.push(claim.apply(db, &group, &row, old.deliveries).await?)
+            Some(entry) if claim.is_due(&old, db.now()) => {
+                claimed.push(claim.apply(db, &group, &entry, old.deliveries).await?)
             }
             Some(_) => {}
             None => {

@@ -92,7 +92,7 @@ pub(super) async fn persist(db: &mut Keyspace, mut args: Args<'_>) -> Result<Rep
 }
 
 pub(super) async fn ttl(db: &mut Keyspace, mut args: Args<'_>, unit: Unit) -> Result<Reply> {
-    let entry = db.find_any(args.next()?).await?;
+    let entry = db.peek(args.next()?).await?;
     let (factor, origin) = unit.scale(db.now());
     let remaining = |entry: Entry| entry.expires_at.map_or(-1, |time| (time - origin + factor / 2) / factor);
     Ok(entry.map_or(-2, remaining).into())

@@ -1,22 +1,22 @@
-//! Consumer groups: their rows, `XGROUP` and `XINFO`.
+//! Consumer groups: their rows and `XGROUP`.
 
 use bytes::Bytes;
 
-use super::lists::End;
 use super::stream_id::{self, StreamId};
-use super::streams::{Stream, entry_reply};
+use super::streams::Stream;
 use crate::args::{Args, text};
-use crate::error::{Error, Result, ensure, fail, unsupported};
+use crate::error::{Error, Result, ensure, fail};
 use crate::keyspace::{Entry, Keyspace, Kind};
-use crate::notifications;
 use crate::reply::{OK, Reply};
 use crate::sql::{Param, Row, Time};
 
 pub(super) struct Group {
     pub(super) stream: Stream,
-    name: Bytes,
+    pub(super) name: Bytes,
     /// The last entry that was delivered.
     pub(super) last_id: StreamId,
+    /// How many entries were ever added up to that one, if it is known.
+    pub(super) entries_read: Option<i64>,
 }
 
 /// An entry that was delivered but not acknowledged.
@@ -31,16 +31,17 @@ pub(super) fn missing(key: &[u8], group: &[u8], context: &str) -> Error {
     Error::Command(format!("NOGROUP No such key '{}' or consumer group '{}'{context}", text(key), text(group)))
 }
 
-fn missing_in_stream(key: &[u8], group: &[u8]) -> Error {
+pub(super) fn missing_in_stream(key: &[u8], group: &[u8]) -> Error {
     Error::Command(format!("NOGROUP No such consumer group '{}' for key name '{}'", text(group), text(key)))
 }
 
 impl Group {
     pub(super) async fn find(db: &mut Keyspace, key: &Bytes, name: &Bytes) -> Result<Option<Self>> {
         let Some(stream) = Stream::find(db, key).await? else { return Ok(None) };
-        let row =
-            db.sql.first("SELECT last_id FROM @.stream_group WHERE key = $1 AND group_name = $2", &[key, name]).await?;
-        Ok(row.map(|row| Self { stream, name: name.clone(), last_id: row.stream_id(0) }))
+        let sql = "SELECT last_id, coalesce(entries_read, -1) FROM @.stream_group WHERE key = $1 AND group_name = $2";
+        let Some(row) = db.sql.first(sql, &[key, name]).await? else { return Ok(None) };
+        let entries_read = Some(row.integer(1)).filter(|read| *read >= 0);
+        Ok(Some(Self { stream, name: name.clone(), last_id: row.stream_id(0), entries_read }))
     }
 
     pub(super) async fn require(db: &mut Keyspace, key: &Bytes, name: &Bytes) -> Result<Self> {
@@ -48,12 +49,13 @@ impl Group {
     }
 
     /// Returns the parameters of a statement that has the key as `$1` and the group as `$2`.
-    fn params<'a>(&'a self, others: &[&'a dyn Param]) -> Vec<&'a dyn Param> {
+    pub(super) fn params<'a>(&'a self, others: &[&'a dyn Param]) -> Vec<&'a dyn Param> {
         [&[&self.stream.entry.key as &dyn Param, &self.name], others].concat()
     }
 
-    pub(super) fn set_last_id(&self, db: &mut Keyspace, id: StreamId) {
-        db.sql.queue("UPDATE @.stream_group SET last_id = $3 WHERE key = $1 AND group_name = $2", &self.params(&[&id]));
+    pub(super) fn set_position(&self, db: &mut Keyspace, id: StreamId, entries_read: Option<i64>) {
+        let sql = "UPDATE @.stream_group SET last_id = $3, entries_read = $4 WHERE key = $1 AND group_name = $2";
+        db.sql.queue(sql, &self.params(&[&id, &entries_read]));
     }
 
     async fn create_consumer(&self, db: &mut Keyspace, consumer: &Bytes) -> Result<bool> {
@@ -130,29 +132,40 @@ pub(super) async fn xgroup(db: &mut Keyspace, mut args: Args<'_>) -> Result<Repl
     let given = crate::args::text(args.next()?);
     let action = &*given.to_ascii_uppercase();
     let (key, name, operand) = (args.next()?, args.next()?, &args.optional().cloned().unwrap_or_default());
-    let creates_stream = action == "CREATE" && args.accept("MKSTREAM");
-    if args.accept("ENTRIESREAD") {
-        return unsupported("ENTRIESREAD");
+    let (mut creates_stream, mut entries_read) = (false, -1);
+    while let Some(option) = args.keyword() {
+        match option.as_str() {
+            "MKSTREAM" if action == "CREATE" => creates_stream = true,
+            "ENTRIESREAD" if !args.rest.is_empty() => entries_read = args.integer()?,
+            _ => {
+                return fail(format!(
+                    "unknown subcommand or wrong number of arguments for '{given}'. Try XGROUP HELP."
+                ));
+            }
+        }
     }
-    ensure(
-        args.rest.is_empty(),
-        &format!("unknown subcommand or wrong number of arguments for '{given}'. Try XGROUP HELP."),
-    )?;
+    ensure(entries_read >= -1, "value for ENTRIESREAD must be positive or -1")?;
+    let entries_read = (entries_read >= 0).then_some(entries_read);
     let last_id = Stream::find(db, key).await?.map(|stream| stream.last_id);
     let no_stream = "The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the \
                      MKSTREAM option to create an empty stream automatically.";
     ensure(last_id.is_some() || creates_stream, no_stream)?;
-    let id = if operand == "$" { Ok(last_id.unwrap_or(0)) } else { stream_id::parse(operand) };
+    let id = match &operand[..] {
+        b"$" => Ok(last_id.unwrap_or(0)),
+        b"-" | b"+" if action == "SETID" => stream_id::parse_start(operand),
+        id => stream_id::parse(id),
+    };
     let reply = match (action, Group::find(db, key, name).await?) {
         ("CREATE", Some(_)) => {
             return id.and(Err(Error::Command("BUSYGROUP Consumer Group name already exists".to_owned())));
         }
         ("CREATE", None) => {
             let id = id?;
+            db.require_database(db.sql.database)?;
             if last_id.is_none() {
                 db.create(Entry::new(key, Kind::Stream));
             }
-            db.sql.queue("INSERT INTO @.stream_group VALUES ($1, $2, $3)", &[key, name, &id]);
+            db.sql.queue("INSERT INTO @.stream_group VALUES ($1, $2, $3, $4)", &[key, name, &id, &entries_read]);
             OK
         }
         ("DESTROY", None) => return Ok(false.into()),
@@ -161,7 +174,7 @@ pub(super) async fn xgroup(db: &mut Keyspace, mut args: Args<'_>) -> Result<Repl
             db.sql.execute("DELETE FROM @.stream_group WHERE key = $1 AND group_name = $2", &[key, name]).await?.into()
         }
         ("SETID", Some(group)) => {
-            group.set_last_id(db, id?);
+            group.set_position(db, id?, entries_read);
             OK
         }
         ("CREATECONSUMER", Some(group)) => return Ok(group.create_consumer(db, operand).await?.into()),
@@ -174,71 +187,6 @@ pub(super) async fn xgroup(db: &mut Keyspace, mut args: Args<'_>) -> Result<Repl
         }
     };
     db.event('t', &format!("xgroup-{}", action.to_ascii_lowercase()), key);
-    notifications::signal_ready(&mut db.sql, key);
+    db.signal_ready(key);
     Ok(reply)
-}
-
-pub(super) async fn xinfo(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply> {
-    let subject = args.keyword().unwrap_or_default();
-    match (subject.as_str(), args.rest.len()) {
-        ("STREAM" | "GROUPS", 1) | ("CONSUMERS", 2) => {}
-        ("STREAM", 2..) => return unsupported("XINFO STREAM FULL"),
-        _ => return args.bad_subcommand(&subject, &["STREAM", "GROUPS", "CONSUMERS"]),
-    }
-    let Some(stream) = Stream::find(db, args.next()?).await? else { return fail("no such key") };
-    match subject.as_str() {
-        "STREAM" => describe_stream(db, &stream).await,
-        "GROUPS" => describe_groups(db, &stream).await,
-        _ => describe_consumers(db, &stream.entry.key, args.next()?).await,
-    }
-}
-
-async fn describe_stream(db: &mut Keyspace, stream: &Stream) -> Result<Reply> {
-    let first = stream.read(db, (0, StreamId::MAX), End::Head, 1).await?.pop();
-    let last = stream.read(db, (0, StreamId::MAX), End::Tail, 1).await?.pop();
-    let groups = db.sql.integer("SELECT count(*) FROM @.stream_group WHERE key = $1", &[&stream.entry.key]).await?;
-    Ok(Reply::map([
-        ("length", stream.entry.count.into()),
-        // Some clients read the fields by position, so these two are present although there is no such tree.
-        ("radix-tree-keys", Reply::Integer(0)),
-        ("radix-tree-nodes", Reply::Integer(0)),
-        ("last-generated-id", stream_id::format(stream.last_id).into()),
-        ("max-deleted-entry-id", stream_id::format(stream.max_deleted_id).into()),
-        ("entries-added", Reply::Integer(stream.entries_added as i64)),
-        ("recorded-first-entry-id", stream_id::format(first.as_ref().map_or(0, |row| row.stream_id(0))).into()),
-        ("groups", groups.into()),
-        ("first-entry", first.as_ref().map(entry_reply).into()),
-        ("last-entry", last.as_ref().map(entry_reply).into()),
-    ]))
-}
-
-async fn describe_groups(db: &mut Keyspace, stream: &Stream) -> Result<Reply> {
-    let sql = "SELECT group_name, last_id, \
-               (SELECT count(*) FROM @.stream_consumer WHERE key = $1 AND group_name = g.group_name), \
-               (SELECT count(*) FROM @.stream_pending WHERE key = $1 AND group_name = g.group_name), \
-               (SELECT count(*) FROM @.stream WHERE key = $1 AND id > g.last_id) \
-               FROM @.stream_group g WHERE key = $1 ORDER BY group_name";
-    let describe = |row: &Row| {
-        Reply::map([
-            ("name", row.bytes(0).into()),
-            ("consumers", row.integer(2).into()),
-            ("pending", row.integer(3).into()),
-            ("last-delivered-id", stream_id::format(row.stream_id(1)).into()),
-            ("entries-read", (stream.entries_added as i64 - row.integer(4)).into()),
-            ("lag", row.integer(4).into()),
-        ])
-    };
-    Ok(Reply::array(db.sql.query(sql, &[&stream.entry.key]).await?.iter().map(describe)))
-}
-
-async fn describe_consumers(db: &mut Keyspace, key: &Bytes, name: &Bytes) -> Result<Reply> {
-    Group::find(db, key, name).await?.ok_or_else(|| missing_in_stream(key, name))?;
-    let sql = "SELECT consumer, seen_at, \
-               (SELECT count(*) FROM @.stream_pending WHERE key = $1 AND group_name = $2 AND consumer = c.consumer) \
-               FROM @.stream_consumer c WHERE key = $1 AND group_name = $2 ORDER BY consumer";
-    let rows = db.sql.query(sql, &[key, name]).await?;
-    Ok(Reply::array(rows.iter().map(|row| {
-        let idle = row.time(1).map(|seen| (db.now() - seen).max(0));
-        Reply::map([("name", row.bytes(0).into()), ("pending", row.integer(2).into()), ("idle", idle.into())])
-    })))
 }

@@ -2,28 +2,19 @@
 
 use bytes::Bytes;
 
-use super::members;
 use super::strings::{add_decimals, add_integers};
 use crate::args::{Args, float, integer};
 use crate::error::{Result, ensure, fail};
 use crate::keyspace::{Entry, Keyspace, Kind};
 use crate::reply::{OK, Reply};
-use crate::sql::Row;
+use crate::store::Member;
 
-pub(super) fn value(row: Option<Row>) -> Reply {
-    row.map(|row| row.bytes(1)).into()
+pub(super) fn value(member: Option<Member>) -> Reply {
+    member.map(|member| member.value).into()
 }
 
-pub(super) fn value_length(row: Option<Row>) -> Reply {
-    row.map_or(0, |row| row.bytes(1).len()).into()
-}
-
-async fn put(db: &mut Keyspace, entry: &mut Entry, field: &Bytes, value: &Bytes) -> Result<()> {
-    if !members::insert(db, entry, field, value).await? {
-        let sql = "UPDATE @.hash SET value = $3 WHERE key = $1 AND field = $2";
-        db.sql.queue(sql, &[&entry.key, &members::indexed(field), value]);
-    }
-    Ok(())
+pub(super) fn value_length(member: Option<Member>) -> Reply {
+    member.map_or(0, |member| member.value.len()).into()
 }
 
 pub(super) async fn hset(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply> {
@@ -31,7 +22,7 @@ pub(super) async fn hset(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply>
     let mut entry = db.find_or_create(key, Kind::Hash).await?;
     let before = entry.count;
     for [field, value] in pairs {
-        put(db, &mut entry, field, value).await?;
+        entry.put(db, &Member::field(field, value)).await?;
     }
     db.save(&entry, "hset");
     Ok(if args.command == "hmset" { OK } else { (entry.count - before).into() })
@@ -39,7 +30,8 @@ pub(super) async fn hset(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply>
 
 pub(super) async fn hsetnx(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply> {
     let mut entry = db.find_or_create(args.next()?, Kind::Hash).await?;
-    let is_new = members::insert(db, &mut entry, args.next()?, args.next()?).await?;
+    let member = Member::field(args.next()?, args.next()?);
+    let is_new = entry.get(db, &member.name).await?.is_none() && entry.put(db, &member).await?;
     if is_new {
         db.save(&entry, "hset");
     }
@@ -49,7 +41,7 @@ pub(super) async fn hsetnx(db: &mut Keyspace, mut args: Args<'_>) -> Result<Repl
 /// Returns the hash and the value of a counter. Adding to a new counter cannot fail, so no empty hash remains.
 async fn counter(db: &mut Keyspace, key: &Bytes, field: &Bytes) -> Result<(Entry, Bytes)> {
     let entry = db.find_or_create(key, Kind::Hash).await?;
-    let value = members::read(db, Some(&entry), field).await?.map_or("0".into(), |row| row.bytes(1));
+    let value = entry.get(db, field).await?.map_or("0".into(), |member| member.value);
     Ok((entry, value))
 }
 
@@ -57,7 +49,7 @@ pub(super) async fn hincrby(db: &mut Keyspace, mut args: Args<'_>) -> Result<Rep
     let (key, field, amount) = (args.next()?, args.next()?, args.integer()?);
     let (mut entry, old) = counter(db, key, field).await?;
     let sum = add_integers(integer(&old).or_else(|_| fail("hash value is not an integer"))?, amount)?;
-    put(db, &mut entry, field, &sum.to_string().into()).await?;
+    entry.put(db, &Member::field(field, &sum.to_string().into())).await?;
     db.save(&entry, "hincrby");
     Ok(sum.into())
 }
@@ -68,7 +60,7 @@ pub(super) async fn hincrbyfloat(db: &mut Keyspace, mut args: Args<'_>) -> Resul
     let (mut entry, old) = counter(db, key, field).await?;
     ensure(float(&old).is_ok(), "hash value is not a float")?;
     let sum = add_decimals(db, &old, amount).await?;
-    put(db, &mut entry, field, &sum).await?;
+    entry.put(db, &Member::field(field, &sum)).await?;
     db.save(&entry, "hincrbyfloat");
     Ok(sum.into())
 }

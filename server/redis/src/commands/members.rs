@@ -1,68 +1,20 @@
-//! What hashes, sets and sorted sets share. Each member is a row with a name and a value, which for a set is a random
-//! number. Rows are returned with these two columns.
+//! What hashes, sets and sorted sets share.
 
 use bytes::Bytes;
-use rand::seq::{IndexedRandom, SliceRandom};
-use sha2::{Digest, Sha256};
 
 use crate::args::Args;
 use crate::error::{Result, ensure};
 use crate::keyspace::{Entry, Keyspace, Kind};
 use crate::reply::Reply;
-use crate::sql::{Param, Row};
+use crate::store::Member;
 
-/// A collection of up to this size is read whole for a scan or a random choice.
-pub(super) const SMALL_COUNT: i64 = 128;
-const INDEXED_BYTES: usize = 1024;
+/// How many members of a scan cost as much as one lookup.
+pub(super) const LOOKUP_COST: i64 = 16;
 const REPEATED_CHOICES_MAX: i64 = 1 << 20;
 
-/// Returns the form of a name in the primary key. Index keys are limited, so a long name ends in its digest.
-pub(super) fn indexed(name: &Bytes) -> Bytes {
-    match name.len() {
-        ..=INDEXED_BYTES => name.clone(),
-        _ => [&name[..INDEXED_BYTES], &Sha256::digest(name)[..]].concat().into(),
-    }
-}
-
-pub(super) fn name_column(kind: Kind) -> &'static str {
-    if kind == Kind::Hash { "field" } else { "member" }
-}
-
-/// Returns the query for all members of the key `$1`.
-pub(super) fn select(kind: Kind) -> &'static str {
-    match kind {
-        Kind::Hash => "SELECT coalesce(long_field, field), value FROM @.hash WHERE key = $1",
-        Kind::Set => "SELECT coalesce(long_member, member), shuffle FROM @.set WHERE key = $1",
-        _ => "SELECT coalesce(long_member, member), score FROM @.zset WHERE key = $1",
-    }
-}
-
-pub(super) async fn read_all(db: &mut Keyspace, entry: &Entry) -> Result<Vec<Row>> {
-    db.sql.query(&format!("{} ORDER BY {}", select(entry.kind), name_column(entry.kind)), &[&entry.key]).await
-}
-
-pub(super) async fn read(db: &mut Keyspace, entry: Option<&Entry>, name: &Bytes) -> Result<Option<Row>> {
-    let Some(entry) = entry.filter(|entry| entry.count > 0) else { return Ok(None) };
-    db.sql
-        .first(&format!("{} AND {} = $2", select(entry.kind), name_column(entry.kind)), &[&entry.key, &indexed(name)])
-        .await
-}
-
-/// Adds a member unless it exists, and returns whether it is new.
-pub(super) async fn insert(db: &mut Keyspace, entry: &mut Entry, name: &Bytes, value: &dyn Param) -> Result<bool> {
-    let sql = format!("INSERT INTO @.{} VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING", entry.kind.name());
-    let long_name = (name.len() > INDEXED_BYTES).then(|| name.clone());
-    let inserted = db.sql.execute(&sql, &[&entry.key, &indexed(name), &long_name, value]).await?;
-    entry.count += inserted;
-    Ok(inserted > 0)
-}
-
-/// Removes a member, and returns whether it existed.
-pub(super) async fn delete(db: &mut Keyspace, entry: &mut Entry, name: &Bytes) -> Result<bool> {
-    let sql = format!("DELETE FROM @.{} WHERE key = $1 AND {} = $2", entry.kind.name(), name_column(entry.kind));
-    let deleted = db.sql.execute(&sql, &[&entry.key, &indexed(name)]).await?;
-    entry.count -= deleted;
-    Ok(deleted > 0)
+pub(super) async fn read(db: &mut Keyspace, entry: Option<&Entry>, name: &[u8]) -> Result<Option<Member>> {
+    let Some(entry) = entry else { return Ok(None) };
+    entry.get(db, name).await
 }
 
 /// Removes members and saves the key. Returns how many existed.
@@ -74,7 +26,7 @@ pub(super) async fn delete_all(
 ) -> Result<i64> {
     let before = entry.count;
     for name in names {
-        delete(db, &mut entry, &name).await?;
+        entry.remove(db, &name).await?;
     }
     if entry.count < before {
         db.save(&entry, event);
@@ -82,52 +34,56 @@ pub(super) async fn delete_all(
     Ok(before - entry.count)
 }
 
-/// Replaces a key of any type with a set or a sorted set. Returns the number of members.
-pub(super) async fn store(db: &mut Keyspace, target: Entry, members: Vec<(Bytes, f64)>, event: &str) -> Result<Reply> {
+/// Deletes the target of a command that stores `count` members. Returns the new key, unless it would be empty.
+pub(super) async fn replace(db: &mut Keyspace, target: Entry, count: usize) -> Result<Option<Entry>> {
     if db.find_any(&target.key).await?.is_some() {
         db.delete(&target.key);
-        if members.is_empty() {
+        if count == 0 {
             db.event('g', "del", &target.key);
         }
     }
-    if !members.is_empty() {
-        let mut entry = db.create(target);
+    Ok((count > 0).then(|| db.create(target)))
+}
+
+/// Replaces a key of any type with a set or a sorted set. Returns the number of members.
+pub(super) async fn store(db: &mut Keyspace, target: Entry, members: Vec<(Bytes, f64)>, event: &str) -> Result<Reply> {
+    if let Some(mut entry) = replace(db, target, members.len()).await? {
         for (name, score) in &members {
-            let value = if entry.kind == Kind::Set { rand::random() } else { *score };
-            insert(db, &mut entry, name, &value).await?;
+            entry.put(db, &Member::scored(name, *score)).await?;
+            tokio::task::coop::consume_budget().await;
         }
         db.save(&entry, event);
     }
     Ok(members.len().into())
 }
 
-/// Returns up to `count` distinct members at random.
-pub(super) async fn sample(db: &mut Keyspace, entry: &Entry, count: i64) -> Result<Vec<Row>> {
-    let (select, key, is_large) = (select(entry.kind), &entry.key, entry.count > SMALL_COUNT);
-    let mut rows = if is_large && entry.kind == Kind::Set {
-        // The gaps between the random numbers differ. Choosing among several neighbours evens that out.
-        let (start, wanted) = (rand::random::<f64>(), count.max(16));
-        let after = format!("{select} AND shuffle >= $2 ORDER BY shuffle LIMIT $3");
-        let before = format!("{select} AND shuffle < $2 ORDER BY shuffle LIMIT $3");
-        let mut rows = db.sql.query(&after, &[key, &start, &wanted]).await?;
-        rows.extend(db.sql.query(&before, &[key, &start, &(wanted - rows.len() as i64)]).await?);
-        rows
-    } else if is_large {
-        db.sql.query(&format!("{select} ORDER BY random() LIMIT $2"), &[key, &count]).await?
-    } else {
-        read_all(db, entry).await?
+/// Returns up to `count` distinct members at random. A negative count allows repetitions.
+pub(super) async fn sample(db: &mut Keyspace, entry: &Entry, count: i64) -> Result<Vec<Member>> {
+    let ranks: Vec<usize> = match entry.count as usize {
+        0 => return Ok(Vec::new()),
+        _ if count >= entry.count => return entry.all(db).await,
+        length if count < 0 => (count..0).map(|_| rand::random_range(0..length)).collect(),
+        length => rand::seq::index::sample(&mut rand::rng(), length, count as usize).into_vec(),
     };
-    rows.shuffle(&mut rand::rng());
-    rows.truncate(count as usize);
-    Ok(rows)
+    if ranks.len() as i64 * LOOKUP_COST > entry.count {
+        let all = entry.all(db).await?;
+        return Ok(ranks.iter().filter_map(|rank| all.get(*rank).cloned()).collect());
+    }
+    let mut chosen = Vec::new();
+    for rank in ranks {
+        chosen.extend(entry.range(db, rank as i64..rank as i64 + 1).await?);
+    }
+    Ok(chosen)
 }
 
-/// Returns the names of the rows, or pairs of names and values.
-pub(super) fn reply(kind: Kind, rows: &[Row], with_values: bool) -> Reply {
-    let value = |row: &Row| if kind == Kind::Hash { row.bytes(1).into() } else { row.float(1).into() };
+/// Returns the names of the members, or pairs of names and values.
+pub(super) fn reply(kind: Kind, members: Vec<Member>, with_values: bool) -> Reply {
+    let pair = |Member { name, value, score }| {
+        [Reply::Bulk(name), if kind == Kind::Hash { Reply::Bulk(value) } else { Reply::Double(score) }]
+    };
     match with_values {
-        true => Reply::Pairs(rows.iter().flat_map(|row| [row.bytes(0).into(), value(row)]).collect()),
-        false => Reply::array(rows.iter().map(|row| row.bytes(0))),
+        true => Reply::Pairs(members.into_iter().flat_map(pair).collect()),
+        false => Reply::array(members.into_iter().map(|member| member.name)),
     }
 }
 
@@ -139,7 +95,7 @@ pub(super) async fn get(
     db: &mut Keyspace,
     mut args: Args<'_>,
     kind: Kind,
-    show: fn(Option<Row>) -> Reply,
+    show: fn(Option<Member>) -> Reply,
 ) -> Result<Reply> {
     let entry = db.find(args.next()?, kind).await?;
     read(db, entry.as_ref(), args.next()?).await.map(show)
@@ -149,7 +105,7 @@ pub(super) async fn get_many(
     db: &mut Keyspace,
     mut args: Args<'_>,
     kind: Kind,
-    show: fn(Option<Row>) -> Reply,
+    show: fn(Option<Member>) -> Reply,
 ) -> Result<Reply> {
     let (entry, mut replies) = (db.find(args.next()?, kind).await?, Vec::new());
     for name in args.rest {
@@ -158,16 +114,15 @@ pub(super) async fn get_many(
     Ok(Reply::Array(replies))
 }
 
-pub(super) async fn list(
+pub(super) async fn list<const N: usize>(
     db: &mut Keyspace,
     mut args: Args<'_>,
     kind: Kind,
-    columns: &[usize],
+    parts: fn(Member) -> [Bytes; N],
     wrap: fn(Vec<Reply>) -> Reply,
 ) -> Result<Reply> {
     let Some(entry) = db.find(args.next()?, kind).await? else { return Ok(wrap(Vec::new())) };
-    let rows = read_all(db, &entry).await?;
-    Ok(wrap(rows.iter().flat_map(|row| columns.iter().map(|column| row.bytes(*column).into())).collect()))
+    Ok(wrap(entry.all(db).await?.into_iter().flat_map(parts).map(Reply::Bulk).collect()))
 }
 
 pub(super) async fn remove(db: &mut Keyspace, mut args: Args<'_>, kind: Kind) -> Result<Reply> {
@@ -179,20 +134,13 @@ pub(super) async fn random(db: &mut Keyspace, mut args: Args<'_>, kind: Kind) ->
     let key = args.next()?;
     if args.rest.is_empty() {
         let Some(entry) = db.find(key, kind).await? else { return Ok(Reply::Null) };
-        return Ok(sample(db, &entry, 1).await?.pop().map(|row| row.bytes(0)).into());
+        return Ok(sample(db, &entry, 1).await?.pop().map(|member| member.name).into());
     }
     let count = args.integer()?;
     let with_values =
         kind == Kind::Hash && args.accept("WITHVALUES") || kind == Kind::SortedSet && args.accept("WITHSCORES");
     args.end()?;
     ensure(count >= -REPEATED_CHOICES_MAX, "value is out of range")?;
-    let rows = match db.find(key, kind).await? {
-        None => Vec::new(),
-        Some(entry) if count >= 0 => sample(db, &entry, count).await?,
-        Some(entry) => {
-            let all = read_all(db, &entry).await?;
-            (count..0).filter_map(|_| all.choose(&mut rand::rng()).cloned()).collect()
-        }
-    };
-    Ok(reply(kind, &rows, with_values))
+    let Some(entry) = db.find(key, kind).await? else { return Ok(Reply::Array(Vec::new())) };
+    Ok(reply(kind, sample(db, &entry, count).await?, with_values))
 }

@@ -1,14 +1,15 @@
 //! Ranges of a sorted set, by rank, score or member.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
-use super::lists::End;
 use super::members;
 use crate::args::{Args, float, index_range, integer};
 use crate::error::{Result, SYNTAX, ensure, fail};
 use crate::keyspace::{Entry, Keyspace, Kind};
 use crate::reply::Reply;
-use crate::sql::{Param, Row};
+use crate::store::{End, Member};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum By {
@@ -17,75 +18,95 @@ pub(super) enum By {
     Member,
 }
 
-enum Range {
-    Ranks(i64, i64),
-    /// A SQL condition with the bounds as `$2` and `$3`.
-    Between {
-        by: By,
-        condition: String,
-        low: Box<dyn Param>,
-        high: Box<dyn Param>,
-    },
+/// A position between two members.
+enum Bound {
+    Start,
+    End,
+    Score { score: f64, is_after: bool },
+    BeforeName(Vec<u8>),
 }
 
-impl Range {
-    fn parse(by: By, low: &Bytes, high: &Bytes) -> Result<Self> {
-        if by == By::Rank {
-            return Ok(Self::Ranks(integer(low)?, integer(high)?));
-        }
-        let column = if by == By::Score { "score" } else { "member" };
-        // `-` is below the empty member, so it excludes that member as an upper bound.
-        let above = if low.starts_with(b"(") { ">" } else { ">=" };
-        let below = if high.starts_with(b"(") || high == "-" { "<" } else { "<=" };
-        let condition = format!("{column} {above} $2 AND {column} {below} $3");
-        Ok(Self::Between { by, condition, low: bound(by, low)?, high: bound(by, high)? })
+impl Bound {
+    fn parse(by: By, text: &[u8], is_upper: bool) -> Result<Self> {
+        let is_after = text.starts_with(b"(") != is_upper;
+        Ok(match (by, text) {
+            (By::Score, [b'(', score @ ..] | score) => {
+                Self::Score { score: float(score).or_else(|_| fail("min or max is not a float"))?, is_after }
+            }
+            (_, b"-") => Self::Start,
+            (_, b"+") => Self::End,
+            (_, [b'(' | b'[', name @ ..]) => {
+                Self::BeforeName(name.iter().copied().chain(is_after.then_some(0)).collect())
+            }
+            _ => return fail("min or max not valid string range item"),
+        })
     }
 
-    /// Returns the members in order from one end. A range of ranks has no offset and limit.
-    async fn read(&self, db: &mut Keyspace, entry: &Entry, from: End, (offset, limit): (i64, i64)) -> Result<Vec<Row>> {
+    /// Counts the members before the position. Positions by name assume that all scores are equal.
+    async fn rank(&self, db: &mut Keyspace, entry: &Entry) -> Result<i64> {
         match self {
-            Self::Ranks(start, stop) => {
-                let range = index_range(*start, *stop, entry.count);
-                let (nearest, offset) = End::nearest(&range, entry.count);
-                let mut rows =
-                    read_ranks(db, &entry.key, End::head_if(nearest == from), offset, range.end - range.start).await?;
-                if nearest == End::Tail {
-                    rows.reverse();
-                }
-                Ok(rows)
-            }
-            Self::Between { .. } if offset < 0 => Ok(Vec::new()),
-            Self::Between { by, condition, low, high } => {
-                let (select, order) = (members::select(Kind::SortedSet), from.order());
-                let scores = if *by == By::Score { format!("score {order}, ") } else { String::new() };
-                let sql = format!("{select} AND {condition} ORDER BY {scores}member {order} OFFSET $4 LIMIT $5");
-                db.sql.query(&sql, &[&entry.key, &**low, &**high, &offset, &(limit >= 0).then_some(limit)]).await
+            Self::Start => Ok(0),
+            Self::End => Ok(entry.count),
+            Self::Score { score, is_after } => entry.rank_of_score(db, *score, *is_after).await,
+            Self::BeforeName(name) => {
+                let score = entry.range(db, 0..1).await?.first().map_or(0.0, |first| first.score);
+                entry.rank(db, score, name).await
             }
         }
+    }
+}
+
+enum Bounds {
+    Ranks(i64, i64),
+    Between(Bound, Bound),
+}
+
+impl Bounds {
+    fn parse(by: By, low: &Bytes, high: &Bytes) -> Result<Self> {
+        Ok(match by {
+            By::Rank => Self::Ranks(integer(low)?, integer(high)?),
+            _ => Self::Between(Bound::parse(by, low, false)?, Bound::parse(by, high, true)?),
+        })
+    }
+
+    /// Returns the selected ranks, counted from the lowest member. A range of ranks has no offset and limit.
+    async fn ranks(
+        &self,
+        db: &mut Keyspace,
+        entry: &Entry,
+        from: End,
+        (offset, limit): (i64, i64),
+    ) -> Result<Range<i64>> {
+        Ok(match self {
+            Self::Ranks(start, stop) => {
+                let range = index_range(*start, *stop, entry.count);
+                window(0..entry.count, from, range.start, range.end - range.start)
+            }
+            Self::Between(..) if offset < 0 => 0..0,
+            Self::Between(low, high) => {
+                window(low.rank(db, entry).await?..high.rank(db, entry).await?, from, offset, limit)
+            }
+        })
     }
 }
 
 const NO_LIMIT: (i64, i64) = (0, -1);
 
-fn bound(by: By, text: &Bytes) -> Result<Box<dyn Param>> {
-    /// Greater than the indexed form of any member.
-    static HIGHEST: [u8; 1100] = [0xFF; 1100];
-    Ok(match (by, &text[..]) {
-        (By::Score, [b'(', score @ ..] | score) => {
-            Box::new(float(score).or_else(|_| fail("min or max is not a float"))?)
-        }
-        (_, b"-") => Box::new(Bytes::new()),
-        (_, b"+") => Box::new(Bytes::from_static(&HIGHEST)),
-        (_, [b'(' | b'[', ..]) => Box::new(members::indexed(&text.slice(1..))),
-        _ => return fail("min or max not valid string range item"),
-    })
+/// Skips `offset` ranks at one end, and keeps the next `limit`. A negative limit keeps all.
+pub(super) fn window(ranks: Range<i64>, from: End, offset: i64, limit: i64) -> Range<i64> {
+    let length = (ranks.end - ranks.start).max(0);
+    let near = offset.min(length);
+    let far = if limit < 0 { length } else { near.saturating_add(limit).min(length) };
+    from.choose(ranks.start + near..ranks.start + far, ranks.end - far..ranks.end - near)
 }
 
-pub(super) async fn read_ranks(db: &mut Keyspace, key: &Bytes, from: End, offset: i64, count: i64) -> Result<Vec<Row>> {
-    let (select, order) = (members::select(Kind::SortedSet), from.order());
-    db.sql
-        .query(&format!("{select} ORDER BY score {order}, member {order} OFFSET $2 LIMIT $3"), &[key, &offset, &count])
-        .await
+/// Returns members in order from one end.
+pub(super) async fn read(db: &mut Keyspace, entry: &Entry, ranks: Range<i64>, from: End) -> Result<Vec<Member>> {
+    let mut members = entry.range(db, ranks).await?;
+    if from == End::Tail {
+        members.reverse();
+    }
+    Ok(members)
 }
 
 /// `by` and `from` are `None` if the command takes them as options.
@@ -114,31 +135,36 @@ pub(super) async fn range(
     )?;
     ensure(by != By::Member || !with_scores, "syntax error, WITHSCORES not supported in combination with BYLEX")?;
     let range = if by != By::Rank && from == End::Tail {
-        Range::parse(by, last, first)
+        Bounds::parse(by, last, first)
     } else {
-        Range::parse(by, first, last)
+        Bounds::parse(by, first, last)
     }?;
-    let rows = match db.find(key, Kind::SortedSet).await? {
-        Some(entry) => range.read(db, &entry, from, limit).await?,
+    let found = match db.find(key, Kind::SortedSet).await? {
+        Some(entry) => {
+            let ranks = range.ranks(db, &entry, from, limit).await?;
+            read(db, &entry, ranks, from).await?
+        }
         None => Vec::new(),
     };
-    let Some(target) = target else { return Ok(members::reply(Kind::SortedSet, &rows, with_scores)) };
-    let members = rows.iter().map(|row| (row.bytes(0), row.float(1))).collect();
+    let Some(target) = target else { return Ok(members::reply(Kind::SortedSet, found, with_scores)) };
+    let members = found.into_iter().map(|member| (member.name, member.score)).collect();
     members::store(db, Entry::new(target, Kind::SortedSet), members, args.command).await
 }
 
 pub(super) async fn count(db: &mut Keyspace, mut args: Args<'_>, by: By) -> Result<Reply> {
-    let (key, range) = (args.next()?, Range::parse(by, args.next()?, args.next()?)?);
-    let (Some(_), Range::Between { condition, low, high, .. }) = (db.find(key, Kind::SortedSet).await?, range) else {
-        return Ok(Reply::Integer(0));
-    };
-    let sql = format!("SELECT count(*) FROM @.zset WHERE key = $1 AND {condition}");
-    Ok(db.sql.integer(&sql, &[key, &*low, &*high]).await?.into())
+    let (key, range) = (args.next()?, Bounds::parse(by, args.next()?, args.next()?)?);
+    let Some(entry) = db.find(key, Kind::SortedSet).await? else { return Ok(Reply::Integer(0)) };
+    let ranks = range.ranks(db, &entry, End::Head, NO_LIMIT).await?;
+    Ok((ranks.end - ranks.start).into())
 }
 
 pub(super) async fn remove(db: &mut Keyspace, mut args: Args<'_>, by: By) -> Result<Reply> {
-    let (key, range) = (args.next()?, Range::parse(by, args.next()?, args.next()?)?);
-    let Some(entry) = db.find(key, Kind::SortedSet).await? else { return Ok(Reply::Integer(0)) };
-    let rows = range.read(db, &entry, End::Head, NO_LIMIT).await?;
-    Ok(members::delete_all(db, entry, rows.iter().map(|row| row.bytes(0)), args.command).await?.into())
+    let (key, range) = (args.next()?, Bounds::parse(by, args.next()?, args.next()?)?);
+    let Some(mut entry) = db.find(key, Kind::SortedSet).await? else { return Ok(Reply::Integer(0)) };
+    let ranks = range.ranks(db, &entry, End::Head, NO_LIMIT).await?;
+    if !ranks.is_empty() {
+        entry.remove_range(db, ranks.clone()).await?;
+        db.save(&entry, args.command);
+    }
+    Ok((ranks.end - ranks.start).into())
 }

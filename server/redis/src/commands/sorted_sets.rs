@@ -2,16 +2,15 @@
 
 use bytes::Bytes;
 
-use super::lists::End;
-use super::{members, ranges};
+use super::ranges;
 use crate::args::{Args, float, timeout};
 use crate::error::{Error, Result, SYNTAX, ensure, fail};
 use crate::keyspace::{Entry, Keyspace, Kind};
 use crate::reply::Reply;
-use crate::sql::Row;
+use crate::store::{End, Member};
 
-pub(super) fn score(row: Option<Row>) -> Reply {
-    row.map(|row| row.float(1)).into()
+pub(super) fn score(member: Option<Member>) -> Reply {
+    member.map(|member| member.score).into()
 }
 
 pub(super) async fn zadd(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply> {
@@ -32,9 +31,9 @@ pub(super) async fn zadd(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply>
     };
     let (mut added, mut updated, mut last_score) = (0, 0, None);
     for (mut score, name) in pairs {
-        match members::read(db, Some(&entry), name).await?.map(|row| row.float(1)) {
+        match entry.get(db, name).await?.map(|member| member.score) {
             None if xx => continue,
-            None => added += i64::from(members::insert(db, &mut entry, name, &score).await?),
+            None => added += i64::from(entry.put(db, &Member::scored(name, score)).await?),
             Some(_) if nx => continue,
             Some(old) => {
                 score = if increments { old + score } else { score };
@@ -43,8 +42,7 @@ pub(super) async fn zadd(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply>
                     continue;
                 }
                 if score != old {
-                    let sql = "UPDATE @.zset SET score = $3 WHERE key = $1 AND member = $2";
-                    db.sql.queue(sql, &[key, &members::indexed(name), &score]);
+                    entry.put(db, &Member::scored(name, score)).await?;
                     updated += 1;
                 }
             }
@@ -59,46 +57,48 @@ pub(super) async fn zadd(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply>
 
 pub(super) async fn rank(db: &mut Keyspace, mut args: Args<'_>, from: End) -> Result<Reply> {
     let (key, name) = (args.next()?, args.next()?);
-    let entry = db.find(key, Kind::SortedSet).await?;
-    let Some(row) = members::read(db, entry.as_ref(), name).await? else { return Ok(Reply::Null) };
-    let sign = from.choose("<", ">");
-    let sql =
-        format!("SELECT count(*) FROM @.zset WHERE key = $1 AND score {sign}= $2 AND (score, member) {sign} ($2, $3)");
-    Ok(db.sql.integer(&sql, &[key, &row.float(1), &members::indexed(name)]).await?.into())
+    let Some(entry) = db.find(key, Kind::SortedSet).await? else { return Ok(Reply::Null) };
+    let Some(member) = entry.get(db, name).await? else { return Ok(Reply::Null) };
+    let rank = entry.rank(db, member.score, name).await?;
+    Ok(from.choose(rank, entry.count - 1 - rank).into())
 }
 
 /// Pops from the first of the keys that exists. Returns that key and the members.
-async fn pop_first(db: &mut Keyspace, keys: &[Bytes], end: End, count: i64) -> Result<Option<(Bytes, Vec<Row>)>> {
-    let Some(entry) = db.find_first(keys, Kind::SortedSet).await? else { return Ok(None) };
-    let (key, rows) = (entry.key.clone(), ranges::read_ranks(db, &entry.key, end, 0, count).await?);
-    members::delete_all(db, entry, rows.iter().map(|row| row.bytes(0)), end.choose("zpopmin", "zpopmax")).await?;
-    Ok(Some((key, rows)))
+async fn pop_first(db: &mut Keyspace, keys: &[Bytes], end: End, count: i64) -> Result<Option<(Bytes, Vec<Member>)>> {
+    let Some(mut entry) = db.find_first(keys, Kind::SortedSet).await? else { return Ok(None) };
+    let ranks = ranges::window(0..entry.count, end, 0, count);
+    let popped = ranges::read(db, &entry, ranks.clone(), end).await?;
+    if !popped.is_empty() {
+        entry.remove_range(db, ranks).await?;
+        db.save(&entry, end.choose("zpopmin", "zpopmax"));
+    }
+    Ok(Some((entry.key, popped)))
 }
 
-fn flatten(rows: &[Row]) -> impl Iterator<Item = Reply> {
-    rows.iter().flat_map(|row| [row.bytes(0).into(), row.float(1).into()])
+fn flatten(members: &[Member]) -> impl Iterator<Item = Reply> {
+    members.iter().flat_map(|member| [member.name.clone().into(), member.score.into()])
 }
 
 pub(super) async fn pop(db: &mut Keyspace, mut args: Args<'_>, end: End) -> Result<Reply> {
     ensure(args.rest.len() <= 2, SYNTAX)?;
     let (key, count) = (args.take(1)?, args.pop_count()?);
-    let (_, rows) = pop_first(db, key, end, count.unwrap_or(1)).await?.unwrap_or_default();
-    Ok(if count.is_some() { Reply::Pairs(flatten(&rows).collect()) } else { Reply::array(flatten(&rows)) })
+    let (_, members) = pop_first(db, key, end, count.unwrap_or(1)).await?.unwrap_or_default();
+    Ok(if count.is_some() { Reply::Pairs(flatten(&members).collect()) } else { Reply::array(flatten(&members)) })
 }
 
 pub(super) async fn blocking_pop(db: &mut Keyspace, mut args: Args<'_>, end: End) -> Result<Reply> {
     let (keys, timeout) = (args.take(args.rest.len() - 1)?, timeout(args.next()?)?);
-    let (key, rows) =
+    let (key, members) =
         pop_first(db, keys, end, 1).await?.ok_or_else(|| Error::blocked(keys, timeout, Reply::NullArray))?;
-    Ok(Reply::array([Reply::Bulk(key)].into_iter().chain(flatten(&rows))))
+    Ok(Reply::array([Reply::Bulk(key)].into_iter().chain(flatten(&members))))
 }
 
 pub(super) async fn zmpop(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply> {
     let seconds = if args.command == "bzmpop" { args.optional() } else { None };
     let (keys, is_lowest, count) = args.multi_pop("MIN", "MAX")?;
     let blocks = seconds.map(|seconds| timeout(seconds)).transpose()?;
-    let Some((key, rows)) = pop_first(db, keys, End::head_if(is_lowest), count).await? else {
+    let Some((key, members)) = pop_first(db, keys, End::head_if(is_lowest), count).await? else {
         return blocks.map_or(Ok(Reply::NullArray), |timeout| Err(Error::blocked(keys, timeout, Reply::NullArray)));
     };
-    Ok(Reply::pair(key, Reply::array(rows.iter().map(|row| Reply::pair(row.bytes(0), row.float(1))))))
+    Ok(Reply::pair(key, Reply::array(members.iter().map(|member| Reply::pair(member.name.clone(), member.score)))))
 }

@@ -5,14 +5,13 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::groups::{self, Group, Pending};
-use super::lists::End;
 use super::stream_id::{self, StreamId};
 use super::streams::{Stream, entry_reply};
 use crate::args::Args;
 use crate::error::{Blocked, Error, Result, SYNTAX, ensure, fail};
 use crate::keyspace::Keyspace;
 use crate::reply::Reply;
-use crate::sql::Row;
+use crate::store::{End, Member};
 
 pub(super) async fn xrange(db: &mut Keyspace, mut args: Args<'_>, from: End) -> Result<Reply> {
     let (key, first, last, mut count) = (args.next()?, args.next()?, args.next()?, i64::MAX);
@@ -63,7 +62,7 @@ impl<'a> Read<'a> {
         ensure(has_group == read.group.is_some(), "Missing GROUP option for XREADGROUP").map(|()| read)
     }
 
-    async fn entries_after(&self, db: &mut Keyspace, stream: &Stream, id: StreamId) -> Result<Vec<Row>> {
+    async fn entries_after(&self, db: &mut Keyspace, stream: &Stream, id: StreamId) -> Result<Vec<Member>> {
         match id < stream.last_id {
             true => stream.read(db, (id + 1, StreamId::MAX), End::Head, self.count).await,
             false => Ok(Vec::new()),
@@ -82,8 +81,8 @@ impl<'a> Read<'a> {
             let id = if id == "$" { stream.as_ref().map_or(0, |stream| stream.last_id) } else { stream_id::parse(id)? };
             resolved.push(stream_id::format(id));
             let Some(stream) = stream else { continue };
-            let rows = self.entries_after(db, &stream, id).await?;
-            found.extend((!rows.is_empty()).then(|| (key, Reply::array(rows.iter().map(entry_reply)))));
+            let entries = self.entries_after(db, &stream, id).await?;
+            found.extend((!entries.is_empty()).then(|| (key, Reply::array(entries.iter().map(entry_reply)))));
         }
         Ok((found, resolved))
     }
@@ -103,16 +102,20 @@ impl<'a> Read<'a> {
                 found.push((key, self.deliver_again(db, &group, consumer, id).await?));
                 continue;
             }
-            let rows = self.entries_after(db, &group.stream, group.last_id).await?;
-            let Some(last) = rows.last() else { continue };
+            let entries = self.entries_after(db, &group.stream, group.last_id).await?;
+            let Some(last) = entries.last() else { continue };
             group.see_consumer(db, consumer).await?;
-            group.set_last_id(db, last.stream_id(0));
-            for row in rows.iter().filter(|_| !self.needs_no_ack) {
+            let first_id = group.stream.first_id(db).await?;
+            let entries_read = entries.iter().fold(group.entries_read, |read, entry| {
+                group.stream.entries_up_to(entry.id(), first_id, read.map(|read| read.saturating_add(1)))
+            });
+            group.set_position(db, last.id(), entries_read);
+            for entry in entries.iter().filter(|_| !self.needs_no_ack) {
                 let pending =
-                    Pending { id: row.stream_id(0), consumer: consumer.clone(), delivered_at: db.now(), deliveries: 1 };
+                    Pending { id: entry.id(), consumer: consumer.clone(), delivered_at: db.now(), deliveries: 1 };
                 group.save_pending(db, &pending).await?;
             }
-            found.push((key, Reply::array(rows.iter().map(entry_reply))));
+            found.push((key, Reply::array(entries.iter().map(entry_reply))));
         }
         Ok(found)
     }
@@ -121,13 +124,13 @@ impl<'a> Read<'a> {
     async fn deliver_again(&self, db: &mut Keyspace, group: &Group, consumer: &Bytes, id: StreamId) -> Result<Reply> {
         let mut entries = Vec::new();
         for old in group.pending(db, (id.saturating_add(1), StreamId::MAX), Some(consumer), 0, self.count).await? {
-            let Some(row) = group.stream.read_one(db, old.id).await? else {
+            let Some(entry) = group.stream.read_one(db, old.id).await? else {
                 entries.push(Reply::pair(stream_id::format(old.id), Reply::NullArray));
                 continue;
             };
             let pending = Pending { delivered_at: db.now(), deliveries: old.deliveries.saturating_add(1), ..old };
             group.save_pending(db, &pending).await?;
-            entries.push(entry_reply(&row));
+            entries.push(entry_reply(&entry));
         }
         Ok(Reply::Array(entries))
     }
@@ -149,7 +152,8 @@ pub(super) async fn xread(db: &mut Keyspace, args: Args<'_>) -> Result<Reply> {
             immediate: Reply::NullArray,
         })));
     }
-    Ok(match db.client.is_resp3.get() && !db.transaction.in_script {
+    let is_resp3 = if db.transaction.in_script { &db.client.script_uses_resp3 } else { &db.client.is_resp3 };
+    Ok(match is_resp3.get() {
         true => Reply::Map(found.into_iter().flat_map(|(key, entries)| [key.into(), entries]).collect()),
         false => Reply::array(found.into_iter().map(|(key, entries)| Reply::pair(key, entries))),
     })

@@ -2,22 +2,17 @@
 
 use bytes::Bytes;
 
-use super::lists::End;
+use super::ranges;
 use super::stream_id::{self, StreamId};
 use crate::args::Args;
-use crate::error::{Result, ensure, fail, wrong_arity};
+use crate::error::{Result, SYNTAX, ensure, fail, wrong_arity};
 use crate::keyspace::{Entry, Keyspace, Kind};
-use crate::notifications;
-use crate::reply::Reply;
-use crate::sql::Row;
-
-const ENTRIES: &str = "FROM @.stream WHERE key = $1 AND id >= $2 AND id <= $3";
+use crate::reply::{OK, Reply};
+use crate::store::{End, Member};
 
 /// A key with its header decoded.
 pub(super) struct Stream {
     pub(super) entry: Entry,
-    /// No entry has a lower ID. Scans start here, after the dead rows of trimmed entries.
-    floor: StreamId,
     pub(super) last_id: StreamId,
     pub(super) max_deleted_id: StreamId,
     pub(super) entries_added: u128,
@@ -26,7 +21,7 @@ pub(super) struct Stream {
 impl Stream {
     pub(super) fn of(entry: Entry) -> Self {
         let field = |index: usize| entry.value.as_chunks().0.get(index).copied().map_or(0, u128::from_be_bytes);
-        Self { floor: field(0), last_id: field(1), max_deleted_id: field(2), entries_added: field(3), entry }
+        Self { last_id: field(1), max_deleted_id: field(2), entries_added: field(3), entry }
     }
 
     pub(super) async fn find(db: &mut Keyspace, key: &Bytes) -> Result<Option<Self>> {
@@ -34,7 +29,7 @@ impl Stream {
     }
 
     fn save(mut self, db: &mut Keyspace, event: &str) {
-        let fields = [self.floor, self.last_id, self.max_deleted_id, self.entries_added];
+        let fields = [0, self.last_id, self.max_deleted_id, self.entries_added];
         self.entry.value = fields.map(u128::to_be_bytes).concat().into();
         db.save(&self.entry, event);
     }
@@ -46,35 +41,55 @@ impl Stream {
         (low, high): (StreamId, StreamId),
         from: End,
         limit: i64,
-    ) -> Result<Vec<Row>> {
-        let sql = format!("SELECT id, fields {ENTRIES} ORDER BY id {} LIMIT $4", from.order());
-        db.sql.query(&sql, &[&self.entry.key, &low.max(self.floor), &high, &limit]).await
+    ) -> Result<Vec<Member>> {
+        let ranks = self.entry.rank_of_id(db, low, false).await?..self.entry.rank_of_id(db, high, true).await?;
+        ranges::read(db, &self.entry, ranges::window(ranks, from, 0, limit), from).await
     }
 
-    pub(super) async fn read_one(&self, db: &mut Keyspace, id: StreamId) -> Result<Option<Row>> {
-        Ok(self.read(db, (id, id), End::Head, 1).await?.pop())
+    /// Returns the first or the last entry.
+    pub(super) async fn edge(&self, db: &mut Keyspace, end: End) -> Result<Option<Member>> {
+        Ok(self.entry.range(db, ranges::window(0..self.entry.count, end, 0, 1)).await?.pop())
+    }
+
+    /// Returns zero for an empty stream.
+    pub(super) async fn first_id(&self, db: &mut Keyspace) -> Result<StreamId> {
+        Ok(self.edge(db, End::Head).await?.map_or(0, |first| first.id()))
+    }
+
+    /// Returns how many entries were ever added up to `id`, unless deletions hide that. `counted` is a group's own
+    /// count, which holds while no later entry has been deleted.
+    pub(super) fn entries_up_to(&self, id: StreamId, first_id: StreamId, counted: Option<i64>) -> Option<i64> {
+        let (added, length) = (self.entries_added as i64, self.entry.count);
+        let has_gaps = length > 0 && self.max_deleted_id >= first_id;
+        match counted {
+            _ if added == 0 => Some(0),
+            Some(_) if !has_gaps || id > self.max_deleted_id => counted,
+            _ if id == self.last_id || length == 0 && id < self.last_id => Some(added),
+            _ => (!has_gaps && id <= first_id).then(|| added - length + i64::from(id == first_id)),
+        }
+    }
+
+    pub(super) async fn read_one(&self, db: &mut Keyspace, id: StreamId) -> Result<Option<Member>> {
+        self.entry.get(db, &id.to_be_bytes()).await
     }
 
     /// Returns the number of removed entries.
     async fn trim(&mut self, db: &mut Keyspace, trim: &Trim) -> Result<i64> {
-        let (high, count) = match trim.threshold {
-            Some(Threshold::Length(length)) if self.entry.count > length => (StreamId::MAX, self.entry.count - length),
-            Some(Threshold::Id(id)) if id > 0 => (id - 1, i64::MAX),
-            _ => return Ok(0),
+        let excess = match trim.threshold {
+            Some(Threshold::Length(length)) => self.entry.count - length,
+            Some(Threshold::Id(id)) => self.entry.rank_of_id(db, id, false).await?,
+            None => 0,
         };
-        let (key, count) = (&self.entry.key, count.min(trim.limit.filter(|limit| *limit > 0).unwrap_or(count)));
-        let sql = format!("SELECT id FROM (SELECT id {ENTRIES} ORDER BY id LIMIT $4) oldest ORDER BY id DESC LIMIT 1");
-        let Some(last) = db.sql.first(&sql, &[key, &self.floor, &high, &count]).await? else { return Ok(0) };
-        let removed = db.sql.execute(&format!("DELETE {ENTRIES}"), &[key, &self.floor, &last.stream_id(0)]).await?;
-        self.floor = last.stream_id(0);
-        self.entry.count -= removed;
+        let removed = excess.clamp(0, trim.limit.filter(|limit| *limit > 0).unwrap_or(i64::MAX));
+        if removed > 0 {
+            self.entry.remove_range(db, 0..removed).await?;
+        }
         Ok(removed)
     }
 }
 
-/// Converts a row of [`Stream::read`].
-pub(super) fn entry_reply(row: &Row) -> Reply {
-    Reply::pair(stream_id::format(row.stream_id(0)), Reply::array(row.array(1)))
+pub(super) fn entry_reply(member: &Member) -> Reply {
+    Reply::pair(stream_id::format(member.id()), Reply::array(member.fields()))
 }
 
 enum Threshold {
@@ -150,11 +165,10 @@ pub(super) async fn xadd(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply>
     ensure(stream.last_id < StreamId::MAX, "The stream has exhausted the last possible ID, unable to add more items")?;
     let id = low.max(stream.last_id + 1);
     ensure(id <= high, "The ID specified in XADD is equal or smaller than the target stream top item")?;
-    db.sql.queue("INSERT INTO @.stream VALUES ($1, $2, $3)", &[key, &id, &args.rest]);
-    notifications::signal_ready(&mut db.sql, key);
+    stream.entry.put(db, &Member::stream_entry(id, args.rest)).await?;
+    db.signal_ready(key);
     stream.last_id = id;
     stream.entries_added += 1;
-    stream.entry.count += 1;
     let removed = stream.trim(db, &trim).await?;
     stream.save(db, "xadd");
     if removed > 0 {
@@ -175,17 +189,41 @@ pub(super) async fn xtrim(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply
 }
 
 pub(super) async fn xdel(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply> {
-    let (key, mut removed) = (args.next()?, 0);
+    let (key, mut removed) = (args.next()?, 0_i64);
     let Some(mut stream) = Stream::find(db, key).await? else { return Ok(Reply::Integer(0)) };
     for id in args.rest.iter().map(|id| stream_id::parse(id)).collect::<Result<Vec<_>>>()? {
-        if db.sql.execute("DELETE FROM @.stream WHERE key = $1 AND id = $2", &[key, &id]).await? > 0 {
+        if stream.entry.remove(db, &id.to_be_bytes()).await? {
             stream.max_deleted_id = stream.max_deleted_id.max(id);
             removed += 1;
         }
     }
     if removed > 0 {
-        stream.entry.count -= removed;
         stream.save(db, "xdel");
     }
     Ok(removed.into())
+}
+
+pub(super) async fn xsetid(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply> {
+    let (key, id, mut added, mut deleted) = (args.next()?, stream_id::parse(args.next()?)?, None, None);
+    while let Some(option) = args.keyword() {
+        match option.as_str() {
+            "ENTRIESADDED" => added = Some(args.integer()?),
+            "MAXDELETEDID" => deleted = Some(stream_id::parse(args.next()?)?),
+            _ => return fail(SYNTAX),
+        }
+    }
+    ensure(added.unwrap_or(0) >= 0, "entries_added must be positive")?;
+    ensure(deleted <= Some(id), "The ID specified in XSETID is smaller than the provided max_deleted_entry_id")?;
+    let Some(mut stream) = Stream::find(db, key).await? else { return fail("no such key") };
+    let top = stream.edge(db, End::Tail).await?.map_or(0, |last| last.id());
+    ensure(id >= top, "The ID specified in XSETID is smaller than the target stream top item")?;
+    ensure(
+        added.is_none_or(|added| added >= stream.entry.count),
+        "The entries_added specified in XSETID is smaller than the target stream length",
+    )?;
+    stream.last_id = id;
+    stream.entries_added = added.map_or(stream.entries_added, |added| added as u128);
+    stream.max_deleted_id = deleted.unwrap_or(stream.max_deleted_id.min(id));
+    stream.save(db, "xsetid");
+    Ok(OK)
 }

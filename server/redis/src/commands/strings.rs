@@ -9,17 +9,20 @@ use crate::error::{Error, Result, SYNTAX, ensure, fail, wrong_type};
 use crate::keyspace::{Entry, Keyspace, Kind};
 use crate::reply::{OK, Reply};
 use crate::request::VALUE_BYTES_MAX;
-use crate::sql::{Param, Time};
 
-/// How many `SET` commands go directly to the upsert after an `UPDATE` has found no key.
-const UPDATE_BACKOFF: u8 = 16;
-
-async fn read(db: &mut Keyspace, key: &Bytes) -> Result<Option<Bytes>> {
+pub(super) async fn read(db: &mut Keyspace, key: &Bytes) -> Result<Option<Bytes>> {
     Ok(db.find(key, Kind::String).await?.map(|entry| entry.value))
 }
 
 /// Replaces `old`, which may have any type, with a string.
-fn store(db: &mut Keyspace, key: &Bytes, old: Option<&Entry>, value: Bytes, expires_at: Option<i64>, event: &str) {
+pub(super) fn store(
+    db: &mut Keyspace,
+    key: &Bytes,
+    old: Option<&Entry>,
+    value: Bytes,
+    expires_at: Option<i64>,
+    event: &str,
+) {
     let entry = Entry { value, expires_at, ..Entry::new(key, Kind::String) };
     if old.is_some_and(|old| old.kind == Kind::String) {
         db.update(&entry);
@@ -31,11 +34,11 @@ fn store(db: &mut Keyspace, key: &Bytes, old: Option<&Entry>, value: Bytes, expi
 }
 
 /// Changes a string and keeps its expiry.
-fn modify(db: &mut Keyspace, key: &Bytes, old: Option<Entry>, value: impl Into<Bytes>, event: &str) {
+pub(super) fn modify(db: &mut Keyspace, key: &Bytes, old: Option<Entry>, value: impl Into<Bytes>, event: &str) {
     store(db, key, old.as_ref(), value.into(), old.as_ref().and_then(|old| old.expires_at), event);
 }
 
-fn value_of(entry: &Option<Entry>) -> Option<&[u8]> {
+pub(super) fn value_of(entry: &Option<Entry>) -> Option<&[u8]> {
     entry.as_ref().map(|entry| &entry.value[..])
 }
 
@@ -80,34 +83,6 @@ impl<'a> Set<'a> {
             expiry.map(|(unit, amount)| unit.positive_deadline(amount, clock, args.command)).transpose()?;
         Ok(Self { key, value, must_exist, returns_old, keeps_expiry, expires_at })
     }
-}
-
-/// Runs an unconditional `SET` without reading the key. Returns false, without any effect, if it needs the general
-/// path. An `UPDATE` by key is cheaper than an upsert, so it comes first while the client overwrites existing keys.
-pub(crate) async fn try_plain_set(db: &mut Keyspace, args: Args<'_>) -> Result<bool> {
-    let set = Set::parse(args, &mut db.transaction.clock)?;
-    if set.must_exist.is_some() || set.returns_old || set.keeps_expiry || db.publishes('K') || db.publishes('E') {
-        return Ok(false);
-    }
-    db.touch(set.key)?;
-    // The write may wait, so its expiry time must remain open to correction.
-    if let Some(time) = set.expires_at {
-        db.sql.begin(false);
-        db.transaction.clock.note_write(db.sql.database, set.key, time);
-    }
-    let params: [&dyn Param; 4] = [set.key, set.value, &set.expires_at.map(Time), &rand::random::<i64>()];
-    if db.update_backoff == 0 {
-        let sql = "UPDATE @.keys SET value = $2, expires_at = $3, version = $4 WHERE key = $1 AND type = 'string'";
-        if db.sql.execute(sql, &params).await? > 0 {
-            return Ok(true);
-        }
-        db.update_backoff = UPDATE_BACKOFF;
-    } else {
-        db.update_backoff -= 1;
-    }
-    let sql = "INSERT INTO @.keys AS k (key, value, expires_at, version) VALUES ($1, $2, $3, $4) \
-               ON CONFLICT (key) DO UPDATE SET value = $2, expires_at = $3, version = $4 WHERE k.type = 'string'";
-    Ok(db.sql.execute(sql, &params).await? > 0)
 }
 
 pub(super) async fn set(db: &mut Keyspace, args: Args<'_>) -> Result<Reply> {

@@ -1,5 +1,6 @@
 //! A client's connection. It reads commands, runs them in order, and writes the replies when its input is exhausted.
 
+mod batch;
 mod blocking;
 mod login;
 mod multi;
@@ -7,23 +8,23 @@ mod socket;
 mod subscribe;
 
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
+pub(crate) use self::batch::WriteQueues;
+pub(crate) use self::multi::Watches;
 use self::multi::{Queue, Watched};
 use self::socket::Socket;
-use self::subscribe::Subscribed;
 use crate::client::Client;
-use crate::commands::{Call, try_plain_set};
+use crate::commands::Call;
 use crate::error::{Error, Result, fail};
 use crate::keyspace::Keyspace;
 use crate::reply::{OK, Reply};
-use crate::transaction::Access;
-use crate::{ByteStream, Peer, Server};
+use crate::{ByteStream, Peer, Server, eviction};
 
 /// How many pipelined commands share a transaction, and therefore a WAL sync.
-const BATCH_COMMANDS_MAX: usize = 64;
+const BATCH_COMMANDS_MAX: usize = 512;
 const LOGIN_TIME_MAX: Duration = Duration::from_secs(60);
 
 struct Connection {
@@ -38,16 +39,15 @@ struct Connection {
     /// The commands since `MULTI`.
     queue: Option<Queue>,
     watched: Watched,
-    subscribed: Subscribed,
     is_quitting: bool,
 }
 
 pub(crate) async fn serve(server: Rc<Server>, stream: Box<dyn ByteStream>, peer: Peer) -> Result<()> {
     let client = server.clients.add(peer);
-    let socket = Socket::new(stream, client.clone());
-    let (db, batch, queue, watched, subscribed, is_quitting) = Default::default();
+    let socket = Socket::new(stream, client.clone(), server.clone());
+    let (db, batch, queue, watched, is_quitting) = Default::default();
     let mut connection =
-        Connection { server, client, peer, socket, db, batch, queue, watched, subscribed, is_quitting };
+        Connection { server, client, peer, socket, db, batch, queue, watched, is_quitting };
     if let Err(error) = connection.run().await {
         connection.socket.send(error.into_reply()?).await?;
     }
@@ -57,6 +57,10 @@ pub(crate) async fn serve(server: Rc<Server>, stream: Box<dyn ByteStream>, peer:
 impl Connection {
     /// Any error that this returns ends the connection.
     async fn run(&mut self) -> Result<()> {
+        self.server.stats.borrow_mut().connections += 1;
+        if self.server.clients.connected.borrow().len() > self.server.settings.get().clients_max {
+            return Err(self.server.refuse_client());
+        }
         Box::pin(self.log_in_without_password()).await?;
         while !self.is_quitting {
             match self.socket.next_command(self.db.is_some()) {
@@ -77,13 +81,13 @@ impl Connection {
         let Some(db) = &mut self.db else {
             return tokio::time::timeout(LOGIN_TIME_MAX, self.socket.read()).await.map_err(std::io::Error::from)?;
         };
-        let is_subscriber = self.subscribed.count() > 0;
+        let gets_messages = self.client.is_resp3.get() || self.client.is_subscriber();
         tokio::select! {
             biased;
-            () = self.client.closed.notified(), if is_subscriber => Err(socket::closed()),
+            () = self.client.closed.notified() => Err(socket::closed()),
             read = self.socket.read() => read,
             ended = db.sql.notification() => ended.map(drop),
-            () = self.client.has_messages.notified(), if is_subscriber => Ok(()),
+            () = self.client.has_messages.notified(), if gets_messages => Ok(()),
         }
     }
 
@@ -92,15 +96,19 @@ impl Connection {
         if words[0].eq_ignore_ascii_case(b"post") || words[0].eq_ignore_ascii_case(b"host:") {
             return Err(socket::closed());
         }
+        if eviction::is_due(&self.server) && self.db.is_some() {
+            Box::pin(eviction::before_command(&self.server)).await;
+        }
         let is_exec = words[0].eq_ignore_ascii_case(b"exec");
-        match Call::new(words).and_then(|call| self.admit(call)) {
+        let server = self.server.clone();
+        match Call::admit(words, &server, |call| self.admit(call)) {
             Err(Error::Command(reason)) if is_exec => {
                 self.run_batch().await?;
                 (self.queue, self.watched) = Default::default();
                 let reason = reason.trim_start_matches("ERR ");
-                self.socket.send(Reply::Error(format!("EXECABORT Transaction discarded because of: {reason}"))).await
+                self.reply(Reply::Error(format!("EXECABORT Transaction discarded because of: {reason}"))).await
             }
-            Ok(call) if call.command.can_share_transaction() && self.queue.is_none() => {
+            Ok(call) if call.command.can_share_transaction() && self.may_batch() => {
                 self.batch.push(call);
                 if self.batch.len() >= BATCH_COMMANDS_MAX { self.run_batch().await } else { Ok(()) }
             }
@@ -109,15 +117,35 @@ impl Connection {
                 if let (Some(queue), Err(_)) = (&mut self.queue, &call) {
                     queue.has_failed = true;
                 }
-                let reply = Box::pin(async { self.dispatch(call?).await }).await;
-                self.socket.send(reply.or_else(Error::into_reply)?).await
+                let reply = Box::pin(async { self.run_counted(call?).await }).await;
+                self.reply(reply.or_else(Error::into_reply)?).await
             }
         }
+    }
+
+    fn may_batch(&self) -> bool {
+        self.queue.is_none() && !self.is_restricted() && !self.client.has_command_state()
+    }
+
+    /// Ends a command that has run outside a batch.
+    async fn reply(&mut self, reply: Reply) -> Result<()> {
+        let is_wanted = self.client.finish_command(self.queue.is_some()) || matches!(reply, Reply::Push(_));
+        if is_wanted { self.socket.send(reply).await } else { Ok(()) }
+    }
+
+    async fn run_counted(&mut self, call: Call) -> Result<Reply> {
+        let own = call.is_of_connection().then(|| (call.clone(), Instant::now()));
+        let result = self.dispatch(call).await;
+        if let Some((call, started)) = own {
+            call.count(&self.server, started.elapsed(), &result);
+        }
+        result
     }
 
     /// Fails if the state of the connection forbids the command.
     fn admit(&mut self, call: Call) -> Result<Call> {
         let name = call.command.name;
+        self.client.last_command.set(name);
         if !matches!(name, "auth" | "hello" | "quit" | "reset") {
             self.db()?;
         }
@@ -134,7 +162,7 @@ impl Connection {
 
     /// In RESP2, a subscriber could not tell replies from messages.
     fn is_restricted(&self) -> bool {
-        self.subscribed.count() > 0 && !self.client.is_resp3.get()
+        self.client.is_subscriber() && !self.client.is_resp3.get()
     }
 
     fn db(&mut self) -> Result<&mut Keyspace> {
@@ -160,42 +188,13 @@ impl Connection {
                 self.watched.clear();
                 Ok(OK)
             }
-            "subscribe" | "psubscribe" | "unsubscribe" | "punsubscribe" => self.change_subscriptions(args).await,
+            name if name.ends_with("subscribe") => self.change_subscriptions(args).await,
             "ping" if self.is_restricted() => Ok(Reply::pair("pong", args.optional().cloned().unwrap_or_default())),
             _ => match self.run_alone(&call).await {
                 Err(Error::Blocked(blocked)) => self.block(call, *blocked).await,
                 result => result,
             },
         }
-    }
-
-    async fn run_alone(&mut self, call: &Call) -> Result<Reply> {
-        let db = self.db()?;
-        if matches!(call.command.name, "set" | "setex")
-            && db.transact(Access::Single, async |db| try_plain_set(db, call.args()).await).await?
-        {
-            return Ok(OK);
-        }
-        db.transact(call.command.access(), async |db| call.run(db).await).await
-    }
-
-    /// Runs the pipelined commands in one transaction. If a statement fails, each runs alone, so that only its own
-    /// command gets the error.
-    async fn run_batch(&mut self) -> Result<()> {
-        let mut calls = std::mem::take(&mut self.batch);
-        if calls.len() > 1 && calls.iter().any(|call| call.command.access() == Access::Write) {
-            match self.db()?.transact(Access::Write, async |db| multi::run_all(db, &calls).await).await {
-                Ok(replies) => return self.socket.send_all(replies).await,
-                Err(Error::Sql { .. } | Error::Aborted(_)) => {}
-                Err(error) => return Err(error),
-            }
-        }
-        for call in calls.drain(..) {
-            let reply = self.run_alone(&call).await.or_else(Error::into_reply)?;
-            self.socket.send(reply).await?;
-        }
-        self.batch = calls;
-        Ok(())
     }
 }
 

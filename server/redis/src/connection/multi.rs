@@ -107,6 +107,9 @@ impl Connection {
         if queue.has_failed {
             return Err(Error::Command("EXECABORT Transaction discarded because of previous errors.".to_owned()));
         }
+        if let Err(Error::Command(reason)) = queue.calls.iter().try_for_each(|call| call.check_memory(&self.server)) {
+            return Err(Error::Command(format!("EXECABORT Transaction discarded because of: {reason}")));
+        }
         let access = queue.calls.iter().map(|call| call.command.access()).fold(Access::Read, Access::max);
         let work = async |db: &mut Keyspace| {
             for ((database, key), seen) in &watched {

@@ -8,18 +8,21 @@ use std::task::{Context, Poll};
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncReadExt, AsyncWrite};
 
-use crate::ByteStream;
 use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::reply::Reply;
 use crate::request::{Parser, REQUEST_BYTES_MAX};
-use crate::sql::{free_if_large, reserve_for_read};
+use crate::{ByteStream, Server};
 
 const OUTPUT_BYTES_MAX: usize = 64 << 10;
+const BUFFER_BYTES: usize = 16 << 10;
+/// A buffer that has grown beyond this size is freed after use.
+const RETAINED_BYTES_MAX: usize = 256 << 10;
 
 pub(super) struct Socket {
     stream: Box<dyn ByteStream>,
     client: Rc<Client>,
+    server: Rc<Server>,
     parser: Parser,
     input: BytesMut,
     output: BytesMut,
@@ -32,10 +35,11 @@ pub(super) fn closed() -> Error {
 }
 
 impl Socket {
-    pub(super) fn new(stream: Box<dyn ByteStream>, client: Rc<Client>) -> Self {
+    pub(super) fn new(stream: Box<dyn ByteStream>, client: Rc<Client>, server: Rc<Server>) -> Self {
         Self {
             stream,
             client,
+            server,
             parser: Parser::default(),
             input: BytesMut::new(),
             output: BytesMut::new(),
@@ -63,7 +67,10 @@ impl Socket {
             return Poll::Ready(Err(closed()));
         }
         reserve_for_read(&mut self.input);
-        pin!(self.stream.read_buf(&mut self.input)).poll(context).map_err(Error::Io)
+        let read = std::task::ready!(pin!(self.stream.read_buf(&mut self.input)).poll(context))?;
+        self.server.stats.borrow_mut().input_bytes += read as u64;
+        self.client.active_at.set(Some(std::time::Instant::now()));
+        Poll::Ready(Ok(read))
     }
 
     /// Buffers a reply. A long one is written in parts.
@@ -103,6 +110,7 @@ impl Socket {
 
     async fn write(&mut self) -> Result<()> {
         let client = self.client.clone();
+        self.server.stats.borrow_mut().output_bytes += self.output.len() as u64;
         tokio::select! {
             biased;
             written = std::future::poll_fn(|context| self.poll_write(context)) => written?,
@@ -126,5 +134,19 @@ impl Socket {
         }
         while let Poll::Ready(1..) = self.poll_read(context)? {}
         Poll::Pending
+    }
+}
+
+/// Makes room for a read. Parsed values share the buffer, so a new one is allocated only when it is nearly full.
+fn reserve_for_read(buffer: &mut BytesMut) {
+    if buffer.capacity() - buffer.len() < BUFFER_BYTES / 2 {
+        buffer.reserve(BUFFER_BYTES);
+    }
+}
+
+/// Frees an empty buffer that a large value has grown.
+fn free_if_large(buffer: &mut BytesMut) {
+    if buffer.is_empty() && buffer.try_reclaim(RETAINED_BYTES_MAX) {
+        *buffer = BytesMut::new();
     }
 }

@@ -1,82 +1,64 @@
-//! `SUBSCRIBE`, `PSUBSCRIBE` and their opposites.
-
-use std::collections::BTreeSet;
-use std::time::Duration;
+//! `SUBSCRIBE`, `PSUBSCRIBE`, `SSUBSCRIBE` and their opposites.
 
 use bytes::Bytes;
 
 use super::Connection;
 use crate::args::Args;
-use crate::error::{Result, ensure};
-use crate::glob;
-use crate::pubsub::Topics;
+use crate::error::Result;
+use crate::pubsub::Scope;
 use crate::reply::Reply;
-
-const LISTEN_WAIT_MAX: Duration = Duration::from_secs(10);
-
-#[derive(Default)]
-pub(super) struct Subscribed {
-    channels: BTreeSet<Bytes>,
-    patterns: BTreeSet<Bytes>,
-}
-
-impl Subscribed {
-    pub(super) fn count(&self) -> usize {
-        self.channels.len() + self.patterns.len()
-    }
-}
+use crate::{glob, notifications, tracking};
 
 impl Connection {
     /// Each topic gets a confirmation. This returns the last one, and sends the others.
     pub(super) async fn change_subscriptions(&mut self, args: Args<'_>) -> Result<Reply> {
-        let (is_pattern, adds) = (args.command.starts_with('p'), !args.command.ends_with("unsubscribe"));
-        if is_pattern {
+        let scope = match args.command {
+            "psubscribe" | "punsubscribe" => Scope::Pattern,
+            "ssubscribe" | "sunsubscribe" => Scope::Shard,
+            _ => Scope::Channel,
+        };
+        let (adds, client, subscriptions) =
+            (!args.command.ends_with("unsubscribe"), &self.client, &self.server.subscriptions);
+        if scope == Scope::Pattern {
             args.rest.iter().try_for_each(|pattern| glob::check(pattern))?;
         }
         if adds {
-            let mut is_listening = self.server.is_listening.subscribe();
-            let waited =
-                tokio::time::timeout(LISTEN_WAIT_MAX, is_listening.wait_for(|is_listening| *is_listening)).await;
-            ensure(waited.is_ok(), "this instance cannot receive messages: see its log")?;
+            notifications::wait_until_listening(&self.server).await?;
         }
         let topics: Vec<Bytes> = match args.rest {
-            [] => self.topics(is_pattern).0.iter().cloned().collect(),
+            [] => client.topics.borrow()[scope as usize].iter().cloned().collect(),
             // A slice would keep the input buffer alive.
             named => named.iter().map(|topic| Bytes::copy_from_slice(topic)).collect(),
         };
-        let confirm =
-            |topic: Option<Bytes>, count: usize| Reply::Push(vec![args.command.into(), topic.into(), count.into()]);
-        let (client, mut confirmations) = (self.client.clone(), Vec::new());
-        for topic in topics {
-            let (own, shared) = self.topics(is_pattern);
-            if adds {
-                own.insert(topic.clone());
-                shared.add(topic.clone(), &client);
-            } else {
-                own.remove(&topic);
-                shared.remove(&topic, &client);
-            }
-            confirmations.push(confirm(Some(topic), self.subscribed.count()));
-        }
-        let last = confirmations.pop().unwrap_or_else(|| confirm(None, self.subscribed.count()));
+        let confirm = |topic: Option<Bytes>| {
+            let [channels, patterns, shards, _] = client.topic_counts();
+            let count = if scope == Scope::Shard { shards } else { channels + patterns };
+            Reply::Push(vec![args.command.into(), topic.into(), count.into()])
+        };
         // No message may follow the confirmation that its subscription has ended.
-        self.socket.send_all([client.take_messages(), confirmations].concat()).await?;
+        let mut replies = client.take_messages();
+        if topics.is_empty() {
+            replies.push(confirm(None));
+        }
+        for topic in topics {
+            match adds {
+                true => subscriptions.add(scope, &topic, client),
+                false => subscriptions.remove(scope, &topic, client),
+            }
+            replies.push(confirm(Some(topic)));
+        }
+        subscriptions.presence.wait_for_peers().await;
+        let last = replies.pop().expect("there is a confirmation");
+        self.socket.send_all(replies).await?;
         Ok(last)
     }
 
+    /// Ends all subscriptions and the tracking of keys.
     pub(super) fn unsubscribe_all(&mut self) {
-        let client = self.client.clone();
-        for is_pattern in [false, true] {
-            let (own, shared) = self.topics(is_pattern);
-            std::mem::take(own).iter().for_each(|topic| shared.remove(topic, &client));
-        }
-    }
-
-    /// Returns the patterns or channels of this connection, and those of the instance.
-    fn topics(&mut self, is_pattern: bool) -> (&mut BTreeSet<Bytes>, &Topics) {
-        match is_pattern {
-            true => (&mut self.subscribed.patterns, &self.server.subscriptions.patterns),
-            false => (&mut self.subscribed.channels, &self.server.subscriptions.channels),
+        tracking::configure(&self.server, &self.client, None);
+        let topics = self.client.topics.borrow().clone();
+        for (scope, topics) in Scope::ALL.into_iter().zip(topics) {
+            topics.iter().for_each(|topic| self.server.subscriptions.remove(scope, topic, &self.client));
         }
     }
 }

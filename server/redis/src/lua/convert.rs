@@ -1,15 +1,14 @@
-//! Conversions between Lua values and replies, by Redis's rules for RESP2.
+//! Conversions between Lua values and replies, by Redis's rules.
 
 use bytes::Bytes;
-use mlua::{Error, Lua, MultiValue, Result, Table, Value};
-use tokio::sync::mpsc::UnboundedSender;
+use mlua::{Error, Lua, Result, Table, Value};
 
 use super::Step;
-use super::interpreter::{Link, check_running, stopped};
+use super::interpreter::{Run, Stop, check_running};
 use crate::reply::{Reply, format_double};
 use crate::request::VALUE_BYTES_MAX;
 
-pub(super) const DEPTH_MAX: usize = 128;
+pub(super) const DEPTH_MAX: usize = 1000;
 /// Lua's own message, which a script cannot catch.
 pub(super) const OUT_OF_MEMORY: &str = "not enough memory";
 
@@ -17,21 +16,19 @@ pub(super) const OUT_OF_MEMORY: &str = "not enough memory";
 /// Lua's hook does not run meanwhile, so the budget also ends the copy of a stopped script.
 pub(super) struct Budget {
     bytes_left: usize,
-    depth: usize,
-    steps: Option<UnboundedSender<crate::error::Result<Step>>>,
+    pub(super) depth: usize,
+    stop: Stop,
+    uses_resp3: bool,
 }
 
 impl Budget {
-    pub(super) fn new(lua: &Lua) -> Self {
-        let link = lua.app_data_ref::<Link>();
-        let bytes_left = link.as_ref().map_or(0, |link| link.bytes_max);
-        Self { bytes_left, depth: 0, steps: link.map(|link| link.steps.clone()) }
+    pub(super) fn new(lua: &Lua) -> Result<Self> {
+        let run = Run::of(lua)?;
+        Ok(Self { bytes_left: run.bytes_max, depth: 0, stop: run.stop.clone(), uses_resp3: run.uses_resp3 })
     }
 
     pub(super) fn charge_bytes(&mut self, bytes: usize) -> Result<()> {
-        if self.steps.as_ref().is_some_and(UnboundedSender::is_closed) {
-            return Err(stopped());
-        }
+        self.stop.check()?;
         self.bytes_left = self.bytes_left.checked_sub(bytes).ok_or_else(|| Error::runtime(OUT_OF_MEMORY))?;
         Ok(())
     }
@@ -41,11 +38,8 @@ impl Budget {
         self.charge_bytes(size_of::<Reply>() + value.as_string().map_or(0, |text| text.as_bytes().len()))
     }
 
-    /// Converts the elements of a table.
+    /// Converts the elements of a table. The caller limits the depth.
     pub(super) fn nested<T>(&mut self, convert: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
-        if self.depth == DEPTH_MAX {
-            return Err(Error::runtime("the value is nested too deeply"));
-        }
         self.depth += 1;
         convert(self).inspect(|_| self.depth -= 1)
     }
@@ -71,18 +65,40 @@ pub(super) fn array_shape(table: &Table) -> Result<Option<(i64, i64)>> {
 }
 
 pub(super) fn to_lua(lua: &Lua, reply: Reply) -> Result<Value> {
-    let tagged = |tag, text: &[u8]| lua.create_table_from([(tag, lua.create_string(text)?)]).map(Value::Table);
+    let uses_resp3 = Run::of(lua)?.uses_resp3;
+    let tagged = |tag: &str, value: Value| lua.create_table_from([(tag, value)]).map(Value::Table);
+    let string = |text: &[u8]| lua.create_string(text).map(Value::String);
     Ok(match reply {
-        Reply::Status(text) => tagged("ok", &text)?,
-        Reply::Error(text) => tagged("err", text.as_bytes())?,
+        Reply::Null | Reply::NullArray if uses_resp3 => Value::Nil,
+        Reply::Double(number) if uses_resp3 => tagged("double", Value::Number(number))?,
+        Reply::Decimal(text) if uses_resp3 => to_lua(lua, crate::args::float(&text).ok().into())?,
+        Reply::Pairs(items) if uses_resp3 => {
+            sequence(lua, items.chunks(2).map(|pair| to_lua(lua, Reply::Array(pair.to_vec()))))?
+        }
+        Reply::Map(items) if uses_resp3 => tagged("map", dictionary(lua, items.into_iter())?)?,
+        Reply::Set(items) if uses_resp3 => {
+            tagged("set", dictionary(lua, items.into_iter().flat_map(|item| [item, Reply::Boolean(true)]))?)?
+        }
+        Reply::Boolean(flag) => Value::Boolean(flag),
+        Reply::Status(text) => tagged("ok", string(&text)?)?,
+        Reply::Error(text) => tagged("err", string(text.as_bytes())?)?,
         Reply::Integer(number) => Value::Number(number as f64),
-        Reply::Bulk(bytes) => Value::String(lua.create_string(bytes)?),
+        Reply::Bulk(text) | Reply::Decimal(text) | Reply::BigNumber(text) | Reply::Verbatim(text) => string(&text)?,
         Reply::Double(number) => Value::String(lua.create_string(format_double(number, 17))?),
         Reply::Null | Reply::NullArray => Value::Boolean(false),
         Reply::Array(items) | Reply::Set(items) | Reply::Push(items) | Reply::Map(items) | Reply::Pairs(items) => {
             sequence(lua, items.into_iter().map(|item| to_lua(lua, item)))?
         }
     })
+}
+
+fn dictionary(lua: &Lua, mut items: impl Iterator<Item = Reply>) -> Result<Value> {
+    let table = lua.create_table()?;
+    while let (Some(key), Some(value)) = (items.next(), items.next()) {
+        check_running(lua, ())?;
+        table.raw_set(to_lua(lua, key)?, to_lua(lua, value)?)?;
+    }
+    Ok(Value::Table(table))
 }
 
 /// Builds an array one element at a time, because mlua can refer to only a few thousand values at once.
@@ -99,14 +115,16 @@ pub(super) fn to_reply(value: Value, budget: &mut Budget) -> Result<Reply> {
     budget.charge(&value)?;
     Ok(match value {
         Value::String(text) => Reply::Bulk(Bytes::copy_from_slice(&text.as_bytes())),
+        Value::Boolean(flag) if budget.uses_resp3 => Reply::Boolean(flag),
         Value::Boolean(true) => Reply::Integer(1),
+        Value::Table(_) if budget.depth == DEPTH_MAX => Reply::Error("ERR reached lua stack limit".to_owned()),
         Value::Table(table) => budget.nested(|budget| table_to_reply(table, budget))?,
         other => number(&other).map(|number| number as i64).into(),
     })
 }
 
 fn table_to_reply(table: Table, budget: &mut Budget) -> Result<Reply> {
-    for tag in ["err", "ok", "double", "map", "set"] {
+    for tag in ["err", "ok", "double", "big_number", "verbatim_string", "map", "set"] {
         let value: Value = table.raw_get(tag)?;
         if value.is_nil() {
             continue;
@@ -116,6 +134,18 @@ fn table_to_reply(table: Table, budget: &mut Budget) -> Result<Reply> {
             ("err", _, Value::String(text)) => return Ok(Reply::Error(text.to_string_lossy())),
             ("ok", _, Value::String(text)) => return Ok(Reply::Status(Bytes::copy_from_slice(&text.as_bytes()))),
             ("double", Some(number), _) => return Ok(Reply::Double(number)),
+            ("big_number", _, Value::String(text)) => {
+                return Ok(Reply::BigNumber(text.to_string_lossy().replace(['\r', '\n'], " ").into()));
+            }
+            ("verbatim_string", _, Value::Table(parts)) => {
+                if let (Reply::Bulk(format), Reply::Bulk(text)) =
+                    (to_reply(parts.raw_get("format")?, budget)?, to_reply(parts.raw_get("string")?, budget)?)
+                {
+                    return Ok(Reply::Verbatim(
+                        format.iter().chain(b"   ").take(3).chain(b":").chain(text.iter()).copied().collect(),
+                    ));
+                }
+            }
             ("map" | "set", _, Value::Table(pairs)) => {
                 let mut items = Vec::new();
                 for pair in pairs.pairs() {
@@ -131,10 +161,10 @@ fn table_to_reply(table: Table, budget: &mut Budget) -> Result<Reply> {
     table.sequence_values().map(|item| to_reply(item?, budget)).collect::<Result<_>>().map(Reply::Array)
 }
 
-/// Returns the words of a command, or `None` if an argument is neither a string nor a number.
-pub(super) fn to_words(lua: &Lua, arguments: MultiValue) -> Result<Option<Vec<Bytes>>> {
-    let mut budget = Budget::new(lua);
-    let word = |value: Value| {
+pub(super) fn to_call(lua: &Lua, words: &Table, count: usize) -> Result<Step> {
+    let mut budget = Budget::new(lua)?;
+    let word = |index: usize| {
+        let value: Value = words.raw_get(index)?;
         budget.charge(&value)?;
         match value.as_string().map(mlua::String::as_bytes) {
             Some(bytes) if bytes.len() > VALUE_BYTES_MAX => Err(Error::runtime("an argument is longer than 32 MiB")),
@@ -142,7 +172,8 @@ pub(super) fn to_words(lua: &Lua, arguments: MultiValue) -> Result<Option<Vec<By
             None => Ok(number(&value).map(|number| format_double(number, 17).into())),
         }
     };
-    arguments.into_iter().map(word).collect()
+    let words = (1..=count).map(word).collect::<Result<Option<Vec<Bytes>>>>()?;
+    Ok(Step::Call { words, uses_resp3: budget.uses_resp3 })
 }
 
 /// Returns the cause of an error, without a traceback.

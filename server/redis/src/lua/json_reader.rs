@@ -3,12 +3,11 @@
 
 use mlua::{Error, Lua, Result, Value};
 
-use super::interpreter::check_running;
-
-const DEPTH_MAX: usize = 1000;
+use super::interpreter::{Run, check_running};
 
 pub(super) fn decode(lua: &Lua, text: &[u8]) -> Result<Value> {
-    let mut reader = Reader { lua, length: text.len(), rest: text };
+    let mut reader =
+        Reader { lua, length: text.len(), rest: text, depth_max: Run::of(lua)?.json.decode_depth_max as usize };
     let value = reader.value(0)?;
     if reader.rest.trim_ascii_start().is_empty() { Ok(value) } else { Err(reader.expected("the end")) }
 }
@@ -16,6 +15,7 @@ pub(super) fn decode(lua: &Lua, text: &[u8]) -> Result<Value> {
 struct Reader<'a> {
     lua: &'a Lua,
     length: usize,
+    depth_max: usize,
     rest: &'a [u8],
 }
 
@@ -38,7 +38,7 @@ impl Reader<'_> {
     fn value(&mut self, depth: usize) -> Result<Value> {
         self.rest = self.rest.trim_ascii_start();
         match self.rest.first().copied() {
-            Some(b'[' | b'{') if depth == DEPTH_MAX => Err(Error::runtime("the JSON text is nested too deeply")),
+            Some(b'[' | b'{') if depth == self.depth_max => Err(Error::runtime("the JSON text is nested too deeply")),
             Some(open @ (b'[' | b'{')) => self.table(open == b'{', depth + 1),
             Some(b'"') => self.string(),
             Some(b't') => self.expect("true").map(|()| Value::Boolean(true)),

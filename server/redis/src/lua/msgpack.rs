@@ -9,13 +9,28 @@ use super::interpreter::check_running;
 use crate::request::VALUE_BYTES_MAX;
 
 const RESULTS_MAX: usize = 4096;
+/// Deeper tables are packed as nil, which ends cycles.
+const PACK_DEPTH_MAX: usize = 16;
 
 pub(super) fn library(lua: &Lua) -> Result<Table> {
-    lua.create_table_from([("pack", lua.create_function(pack)?), ("unpack", lua.create_function(unpack)?)])
+    lua.create_table_from([
+        ("pack", lua.create_function(pack)?),
+        (
+            "unpack",
+            lua.create_function(|lua, packed: mlua::String| unpack(lua, &mut &packed.as_bytes()[..], usize::MAX))?,
+        ),
+        (
+            "unpack_one",
+            lua.create_function(|lua, (packed, offset): (mlua::String, Option<usize>)| {
+                unpack_part(lua, (packed, 1, offset))
+            })?,
+        ),
+        ("unpack_limit", lua.create_function(unpack_part)?),
+    ])
 }
 
 fn pack(lua: &Lua, values: MultiValue) -> Result<mlua::String> {
-    let (mut output, mut budget) = (Vec::new(), Budget::new(lua));
+    let (mut output, mut budget) = (Vec::new(), Budget::new(lua)?);
     values.into_iter().try_for_each(|value| write(value, &mut output, &mut budget))?;
     lua.create_string(output)
 }
@@ -34,7 +49,9 @@ fn write(value: Value, output: &mut Vec<u8>, budget: &mut Budget) -> Result<()> 
             output.extend_from_slice(&text.as_bytes());
             Ok(())
         }
-        (_, Value::Table(table)) => budget.nested(|budget| write_table(table, output, budget)),
+        (_, Value::Table(table)) if budget.depth < PACK_DEPTH_MAX => {
+            budget.nested(|budget| write_table(table, output, budget))
+        }
         _ => encode::write_nil(output).map_err(Error::runtime),
     }
 }
@@ -51,14 +68,23 @@ fn write_table(table: Table, output: &mut Vec<u8>, budget: &mut Budget) -> Resul
     })
 }
 
-fn unpack(lua: &Lua, packed: mlua::String) -> Result<MultiValue> {
+/// Returns the next offset, or -1 at the end, before the values.
+fn unpack_part(lua: &Lua, (packed, limit, offset): (mlua::String, usize, Option<usize>)) -> Result<MultiValue> {
     let packed = packed.as_bytes();
-    let (mut input, mut values) = (&*packed, Vec::new());
-    while !input.is_empty() {
+    let mut input =
+        packed.get(offset.unwrap_or(0)..).ok_or_else(|| Error::runtime("the offset is beyond the input"))?;
+    let mut values = unpack(lua, &mut input, limit)?;
+    values.push_front(Value::Integer(if input.is_empty() { -1 } else { (packed.len() - input.len()) as i64 }));
+    Ok(values)
+}
+
+fn unpack(lua: &Lua, input: &mut &[u8], limit: usize) -> Result<MultiValue> {
+    let mut values = Vec::new();
+    while !input.is_empty() && values.len() < limit {
         if values.len() == RESULTS_MAX || input.len() > VALUE_BYTES_MAX {
             return Err(Error::runtime("too much input to unpack"));
         }
-        values.push(read(lua, &mut input, 0)?);
+        values.push(read(lua, input, 0)?);
     }
     Ok(MultiValue::from_vec(values))
 }

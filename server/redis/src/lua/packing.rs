@@ -70,7 +70,7 @@ fn size(_: &Lua, format: String) -> Result<usize> {
 }
 
 fn pack(lua: &Lua, (format, mut values): (String, MultiValue)) -> Result<mlua::String> {
-    let (mut output, mut budget) = (Vec::new(), Budget::new(lua));
+    let (mut output, mut budget) = (Vec::new(), Budget::new(lua)?);
     for Field { kind, size, is_big_endian } in parse(&format)? {
         let value = if let Kind::Padding = kind { Value::Integer(0) } else { values.pop_front().unwrap_or(Value::Nil) };
         budget.charge(&value)?;

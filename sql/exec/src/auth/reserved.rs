@@ -8,7 +8,7 @@ use cairn_sql_types::Datum;
 use crate::auth::parameters::{Checked, denied};
 
 const ROLE: &str = "redis_user";
-const CHANNELS: [&str; 2] = ["redis_messages", "redis_ready"];
+const CHANNELS: [&str; 4] = ["redis_changed", "redis_events", "redis_messages", "redis_ready"];
 /// `hashtext('redis')`, the first key of the locks.
 const LOCK_CLASS: i32 = 104_388_036;
 /// The second key of the lock that clients take. The other two belong to the server's own sessions.

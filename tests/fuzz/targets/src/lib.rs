@@ -20,11 +20,13 @@
 
 pub mod baked;
 pub mod config;
+pub mod cql;
 mod damage;
 pub mod engine;
 pub mod image;
 pub mod keys;
 pub mod log;
+pub mod rdb;
 pub mod sql;
 pub mod wire;
 
@@ -50,4 +52,6 @@ pub const TARGETS: &[Target] = &[
     Target { name: "baked", run: baked::run },
     Target { name: "engine", run: engine::run },
     Target { name: "config", run: config::run },
+    Target { name: "rdb", run: rdb::run },
+    Target { name: "cql", run: cql::run },
 ];

@@ -45,6 +45,29 @@ fn sql() {
 }
 
 #[test]
+fn rdb() {
+    check_with_mutations("rdb", cairn_fuzz_targets::rdb::run);
+}
+
+#[test]
+fn cql() {
+    check_with_mutations("cql", cairn_fuzz_targets::cql::run);
+}
+
+/// Also runs each seed with one byte changed at every position.
+fn check_with_mutations(name: &str, run: fn(&[u8])) {
+    check(name);
+    for path in files(&fuzz().join("corpus").join(name)) {
+        let mut bytes = std::fs::read(path).expect("the file reads");
+        for (at, mask) in (0..bytes.len()).flat_map(|at| [0x01, 0x40, 0x80, 0xFF].map(|mask: u8| (at, mask))) {
+            bytes[at] ^= mask;
+            run(&bytes);
+            bytes[at] ^= mask;
+        }
+    }
+}
+
+#[test]
 fn log() {
     check("log");
 }

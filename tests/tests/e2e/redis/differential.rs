@@ -13,7 +13,7 @@ const UNORDERED: &str = "keys hgetall hkeys hvals hrandfield smembers sdiff sint
 /// Both servers are emptied after this many commands, and the protocol version changes.
 const ROUND_COMMANDS: u64 = 500;
 
-struct Reference(Child);
+pub(super) struct Reference(Child);
 
 impl Drop for Reference {
     fn drop(&mut self) {
@@ -82,9 +82,10 @@ fn normalize(command: &str, reply: &mut Resp) {
     }
 }
 
-fn start_reference() -> ((Reference, tempfile::TempDir), u16) {
+pub(super) fn start_reference() -> ((Reference, tempfile::TempDir), u16) {
     let (directory, reference_port) = (tempfile::tempdir().expect("a directory"), free_port());
     let mut redis = Command::new(program("redis-server"));
+    redis.env("LC_ALL", "C");
     redis.args(["--bind", "127.0.0.1", "--port", &reference_port.to_string(), "--save", "", "--hz", "500"]);
     let redis = Reference(redis.current_dir(&directory).stdout(Stdio::null()).spawn().expect("redis-server"));
     eventually(30, "Redis starts", || RedisClient::connect(reference_port).is_ok());

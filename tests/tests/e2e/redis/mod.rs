@@ -1,8 +1,13 @@
 //! The Redis protocol: its tables, logins, waiting, limits, crashes and failover.
 
+mod concurrency;
 mod differential;
 mod limits;
+mod messages;
+mod scripts;
 mod sql_sessions;
+pub(crate) mod storage;
+mod transfer;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -64,19 +69,14 @@ fn blocked_clients_are_served_in_order_and_watch_sees_changes() {
     assert_eq!(redis.run("multi; del b; exec; llen b"), "OK; QUEUED; (nil); 1");
 }
 
-/// A connection's first `SET` tries an `UPDATE`. After a miss, the next ones use only the upsert.
 #[test]
-fn set_replaces_any_key_by_update_and_by_upsert() {
+fn set_replaces_any_key() {
     let (server, port) = start(&[]);
     let mut watcher = connect(port);
-    for first in ["ping", "del new; set new v"] {
-        for old in ["ping", "set k old ex 1000", "set k old pxat 1", "rpush k old"] {
-            watcher.run(&format!("del k; {old}; watch k"));
-            let mut redis = connect(port);
-            redis.run(first);
-            assert_eq!(redis.run("set k v"), "OK");
-            assert_eq!(watcher.run("multi; del k; exec; get k; ttl k"), "OK; QUEUED; (nil); v; -1", "{first}; {old}");
-        }
+    for old in ["ping", "set k old ex 1000", "set k old pxat 1", "rpush k old"] {
+        watcher.run(&format!("del k; {old}; watch k"));
+        assert_eq!(connect(port).run("set k v"), "OK");
+        assert_eq!(watcher.run("multi; del k; exec; get k; ttl k"), "OK; QUEUED; (nil); v; -1", "{old}");
     }
     assert_eq!(server.connect().ok("select count(*) from redis.list").value(), "0");
 }
@@ -140,7 +140,7 @@ fn bad_requests_and_scripts_fail_alone() {
         assert!(next(&mut client).starts_with("ERR Protocol error"), "{request:?}");
     }
     let mut redis = connect(port);
-    assert!(redis.run("pfadd k v").contains("0A000"));
+    assert!(redis.run("monitor").contains("0A000"));
     assert!(redis.run(&format!("set {} v", "k".repeat(100_000))).starts_with("ERR"));
     for script in [
         "return os.exit()",
