@@ -50,11 +50,8 @@ select array_agg(t order by a) from t;
 select row(5, 'five')::t, '(6,six)'::t;
 select (row(5, 'five')::t).b;
 select count(t) from t;
--- in one place: rows of a table as values stay in the first cluster
 create table holds (r t, rs t[]);
--- in one place: rows of a table as values stay in the first cluster
 insert into holds select t, array[t] from t;
--- in one place: rows of a table as values stay in the first cluster
 select (r).a, r, rs from holds order by (r).a;
 -- JSON.
 select to_json(p), row_to_json(p) from visit where id = 1;

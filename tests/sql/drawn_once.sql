@@ -23,7 +23,6 @@ insert into item (word) select said(id::text) from n order by id;
 insert into item (word) values (said(gen_random_uuid()::text)) returning id, length(word);
 select count(*), min(id), max(id) from item;
 truncate log;
--- in one place
 do $$ begin delete from n where random() < 0.5 and logged(id) > 0; end $$;
 select (select count(*) from n) + (select count(*) from log);
 -- Inside a function
@@ -60,11 +59,8 @@ select set_config('drawn.a', 'before', false), careful();
 show drawn.a;
 -- What a stage has asked for stays when a later part begins again.
 select lo_from_bytea(4711, 'abc');
--- in one place
 with a as materialized (select set_config('drawn.b', 'kept', false), pg_advisory_lock(4712), logged(1)) insert into item (word) select 'x' from a returning length(lo_get(4711));
--- in one place
 show drawn.b;
--- in one place
 select pg_advisory_unlock(4712), lo_unlink(4711);
 -- The argument of a STRICT function in SQL
 create function twice(x bigint) returns bigint strict language sql as 'select x * 2';
@@ -89,12 +85,8 @@ select or_none(x) from (select logged(7) x) z;
 create table many (id int primary key, v bigint);
 insert into many select g, 0 from generate_series(1, 1200) g;
 truncate log;
--- in one place
 update many set v = logged(1) + nextval('s');
--- in one place
 select count(*), (select count(distinct v) from many) from log;
 truncate log;
--- in one place
 delete from many where logged(id) > 1190;
--- in one place
 select count(*), count(distinct i) from log;

@@ -49,11 +49,11 @@ select count(*), sum(n) from job where id > 1000;
 do $$ declare a int; b int; total int := 0; begin for a in select id + 0 from job where id < 4 loop begin for b in select 6 / (3 - g) from generate_series(1, 5) g loop total := total + b; end loop; exception when division_by_zero then total := total + 100; end; end loop; raise notice '%', total; end $$;
 do $$ declare j int; begin select 10 / (2 - g) into j from generate_series(1, 100000) g; raise notice '%', j; end $$;
 -- A cursor follows its row to a new primary key.
--- all in one place
 begin;
 declare c cursor for select id from job where id = 1 for update;
 fetch c;
 update job set id = 501 where current of c;
+-- in one place
 update job set id = -502 where current of c;
 savepoint moved;
 update job set id = 503 where current of c;

@@ -47,7 +47,6 @@ CREATE INDEX ON word (spelling COLLATE "de-x-icu", uses);
 INSERT INTO word VALUES ('Zebra', 1), ('Äpfel', 2), ('apfel', 3), ('Birne', NULL);
 SELECT spelling, uses FROM word ORDER BY spelling COLLATE "de-x-icu" LIMIT 3;
 -- Partitions, one with another order of columns. Writes and system columns need the row's key.
--- all in one place
 CREATE TABLE visit (day int NOT NULL, member text, ms int NOT NULL) PARTITION BY RANGE (day);
 CREATE TABLE early PARTITION OF visit FOR VALUES FROM (0) TO (5);
 CREATE TABLE late (ms int NOT NULL, member text, day int NOT NULL);

@@ -1,5 +1,4 @@
 -- Catalog functions that PostGraphile and postgres_exporter call.
--- all in one place
 CREATE TABLE pet (id int PRIMARY KEY, a int, b text, tags int[], during int4range);
 CREATE INDEX pet_sorted ON pet (a DESC, lower(b) NULLS FIRST) INCLUDE (id);
 CREATE INDEX pet_hashed ON pet USING hash (a);

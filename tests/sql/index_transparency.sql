@@ -12,7 +12,6 @@ select id from task where (done is true) = false order by id;
 select id from task where (p).a = 1 order by id;
 select id from task where p > (0, 0)::pair order by id;
 -- Functions that are wrongly declared IMMUTABLE.
--- all in one place
 set timezone = 'UTC';
 create function day_of(timestamptz) returns date immutable language sql as 'select $1::date';
 create function hour_of(timestamptz) returns int immutable language plpgsql as 'begin return extract(hour from $1); end';

@@ -45,7 +45,6 @@ ALTER TYPE pair ALTER ATTRIBUTE a TYPE wrapper[];
 ALTER TABLE secret ADD own secret[];
 CREATE VIEW v AS SELECT 1 AS a;
 CREATE OR REPLACE VIEW v AS SELECT 1 AS a, NULL::v AS b;
--- all in one place
 SET ROLE ir_ann;
 CREATE FUNCTION small(int) RETURNS bool IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN $1 < 100; END';
 CREATE TABLE child (id int PRIMARY KEY REFERENCES parent, p int CHECK (small(p)) REFERENCES parent ON DELETE SET NULL);

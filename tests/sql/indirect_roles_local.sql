@@ -1,5 +1,4 @@
 -- The roles of indirect code, with features that sharded tables lack.
--- all in one place
 CREATE ROLE irl_ann;
 DO $$ BEGIN EXECUTE format('GRANT ALL ON SCHEMA %I TO PUBLIC', current_schema()); END $$;
 CREATE TABLE secret (n int);

@@ -10,15 +10,11 @@ select sum(x) from (select logged(id) x from n where id < 4) s;
 select taken();
 select count(*) from (select x from (select logged(id) x from n) a) b;
 select taken();
--- in one place
 select count(*) from (select sum(logged(id)) from n) s;
--- in one place
 select taken();
 select count(*) from (select part, logged(count(*)::int) from n group by part) s;
 select taken();
--- in one place
 select count(*) from (select id from n where logged(id) > 15) s;
--- in one place
 select taken();
 select count(*) from (select (select logged(7))) s;
 select taken();

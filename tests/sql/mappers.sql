@@ -64,5 +64,4 @@ insert into authors values (1, 'Ann'), (2, 'Bob');
 insert into books values (1, 1, 'One'), (2, 1, 'Two');
 select coalesce(json_agg("root" order by "root.id"), '[]') as "root" from (select row_to_json((select "_e" from (select "_1"."name" as "name", "_4"."books" as "books") as "_e")) as "root", "_1"."id" as "root.id" from (select * from authors) as "_1" left outer join lateral (select coalesce(json_agg("books" order by "books"::text), '[]') as "books" from (select row_to_json((select "_e" from (select "_2"."title" as "title") as "_e")) as "books" from (select * from books where "_1"."id" = author) as "_2") as "_3") as "_4" on true) as "_5";
 select to_jsonb((select x from (select id, name) x)), row_to_json((select x from (select id) x where id > 1)) from authors order by id;
--- in one place: order of rows
 select to_json(array(select x from (select id, title from books where author = a.id order by id) x)) from authors a order by id;

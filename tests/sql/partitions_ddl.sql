@@ -1,5 +1,4 @@
 -- Partitioned tables: definitions, ATTACH and DETACH, indexes, ALTER TABLE and the system catalogs.
--- all in one place
 -- Some errors have a position only in PostgreSQL.
 create function error_of(statement text) returns text language plpgsql as $$ begin
     execute statement; return 'none'; exception when others then return sqlstate || ' ' || sqlerrm; end $$;

@@ -1,5 +1,4 @@
 -- Partitioned tables: foreign keys, triggers, privileges and row-level security.
--- all in one place
 -- PostgreSQL's messages name a hidden copy of the foreign key for each referenced partition.
 create function state_of(statement text) returns text language plpgsql as $$ begin
     execute statement; set constraints all immediate; return 'none'; exception when others then return sqlstate; end $$;

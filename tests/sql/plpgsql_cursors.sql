@@ -42,11 +42,9 @@ do $$ declare c cursor for select 1; begin
   begin open c; raise exception 'undo'; exception when others then null; end; --
   open c; --
 end $$;
--- in one place
 do $$ declare c cursor for select * from item for update; begin
   for r in c loop
     if r.id % 2 = 0 then delete from item where current of c; else update item set name = name || '!' where current of c; end if; --
   end loop; --
 end $$;
--- in one place
 select * from item order by id;

@@ -81,7 +81,6 @@ execute doubled;
 select 4::small;
 create function changes() returns void language plpgsql stable as $$ begin delete from item; end $$;
 select changes();
--- all in one place
 create table indexed (id int primary key, n int default twice(3) check (twice(n) < 100));
 create unique index on indexed (twice(n));
 insert into indexed values (1, default), (2, 4);

@@ -9,7 +9,6 @@ insert into counter values (0);
 create function next_id() returns int language sql as 'update counter set n = n + 1 returning n';
 create function allowed(v int) returns bool language sql stable as 'select v <= (select n + 100 from counter)';
 create domain even as int check (lib.twice(value / 2) = value);
--- all in one place
 create table score (id int primary key default next_id(), n int check (allowed(n)), e even, d int generated always as (lib.twice(n)) stored, t int generated always as (thrice(n)) stored);
 create unique index score_twice on score (lib.twice(n, 1));
 create index score_thrice on score (thrice(n)) where lib.twice(n) > 2;

@@ -1,5 +1,4 @@
 -- Definitions, catalogs and dependencies of policies and column privileges. tests/policies covers their enforcement.
--- all in one place
 CREATE ROLE rs_reader;
 CREATE ROLE rs_writer;
 CREATE TABLE doc (id int PRIMARY KEY, spare int, author text, level int);

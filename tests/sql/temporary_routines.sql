@@ -1,5 +1,4 @@
 -- Routines in pg_temp.
--- all in one place
 CREATE TABLE person (id serial PRIMARY KEY, name text UNIQUE);
 INSERT INTO person (name) VALUES ('Ada');
 DROP FUNCTION IF EXISTS pg_temp.twice(int);

@@ -342,15 +342,11 @@ select * from line where id in (0, 400);
 create table ticket (id int primary key, serial int);
 create function next_serial() returns int language plpgsql as 'begin return (select count(*) * 10 from ticket); end';
 create function is_known(wanted int) returns bool language plpgsql as 'begin return exists (select from line where id = wanted); end';
--- in one place
 alter table ticket alter serial set default next_serial(), add check (is_known(id));
--- in one place
 copy ticket (id) from stdin;
 1
 \.
--- in one place
 copy ticket (id) from stdin;
 999
 \.
--- in one place
 select * from ticket;

@@ -1,5 +1,4 @@
 -- What triggers and functions see of their statement, and the order in which triggers fire.
--- all in one place
 create table log (n serial primary key, line text);
 create function note() returns trigger language plpgsql as $$ begin
   insert into log (line) values (concat_ws(' ', tg_name, tg_when, tg_level, tg_op, tg_table_name, old::text, new::text)); if tg_op = 'DELETE' then return old; end if; return new; end $$;

@@ -1,10 +1,10 @@
 -- Two-phase commit by name, in one session. Others that wait, and restarts: tests/two_phase.rs.
--- all in one place: PREPARE TRANSACTION is refused where other clusters take part
 create table held (id int primary key, v int);
 begin;
 insert into held values (1, 1), (2, 2);
 savepoint inner_one;
 update held set v = 20 where id = 2;
+-- in one place
 prepare transaction 'corpus one';
 select * from held;
 select gid, owner = current_user, database = current_database(), transaction is not null, prepared <= now() from pg_prepared_xacts;
@@ -13,12 +13,14 @@ select * from held order by id;
 select count(*) from pg_prepared_xacts;
 begin;
 delete from held;
+-- in one place
 prepare transaction 'corpus two';
 rollback prepared 'corpus two';
 select * from held order by id;
 -- A transaction that changed nothing is prepared like any other.
 begin read only;
 select count(*) from held;
+-- in one place
 prepare transaction 'only read';
 select gid from pg_prepared_xacts;
 commit prepared 'only read';
@@ -40,6 +42,7 @@ prepare transaction 'failed';
 select count(*) from pg_prepared_xacts;
 begin;
 update held set v = 3 where id = 1;
+-- in one place
 prepare transaction 'taken';
 begin;
 select 1;
@@ -99,6 +102,7 @@ reset application_name;
 create table late (id int primary key deferrable initially deferred);
 begin;
 insert into late values (1), (1);
+-- in one place
 prepare transaction 'late';
 select count(*) from pg_prepared_xacts;
 PREPARE TRANSACTION 5;
@@ -106,6 +110,7 @@ commit prepared;
 end prepared 'x';
 begin;
 insert into held values (9, 9);
+-- in one place
 prepare transaction 'it''s';
 commit prepared 'it''s';
 select * from held where id = 9;

@@ -37,7 +37,6 @@ create table pairs (like pair, c int);
 select attname, atttypid::regtype from pg_attribute where attrelid = 'pairs'::regclass and attnum > 0 order by attnum;
 -- A key that goes takes its NOT NULL along only when asked.
 alter table stock2 drop constraint stock2_pkey, alter id drop not null;
--- in one place: NULL in a column of DISTRIBUTED BY
 insert into stock2 (name) values ('x');
 alter table stock alter id drop not null;
 create temporary table short_lived (a int);

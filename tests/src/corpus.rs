@@ -4,9 +4,7 @@
 //! Results are separated by empty lines. Lines that begin with `--` are comments, except for these directives:
 //!
 //! - `-- refused`: Cairn rejects the next statement with 0A000, whereas PostgreSQL accepts it.
-//! - `-- in one place`: on sharded tables, the next statement may fail with 0A000, or miss the effects of an earlier
-//!   one that did.
-//! - `-- all in one place`: the same applies to the rest of the file.
+//! - `-- in one place`: on sharded tables, the next statement may fail with 0A000.
 //! - `-- scan order`: the next statement's result depends on the order in which rows are read, which sharding changes.
 //!   Only its SQLSTATE, or its columns and command tag, are then compared.
 //! - `-- any order`: on sharded tables, the next statement's rows may come in any order although it contains ORDER BY.
@@ -22,7 +20,7 @@ pub struct Statement {
     pub data: Option<String>,
     /// Whether Cairn rejects the statement as unsupported.
     pub refused: bool,
-    /// Whether the result may require a feature that sharded tables lack.
+    /// Whether sharded tables may refuse it.
     pub in_one_place: bool,
 }
 
@@ -69,13 +67,12 @@ pub fn statements(file: &Path) -> Vec<Statement> {
 
 fn parse(text: &str) -> Vec<Statement> {
     let (mut statements, mut current, mut refused) = (Vec::new(), String::new(), false);
-    let (mut in_one_place, mut all_in_one_place) = (false, false);
+    let mut in_one_place = false;
     let mut lines = text.lines();
     while let Some(line) = lines.next() {
         if current.is_empty() && (line.starts_with("--") || line.trim().is_empty()) {
             refused |= line == "-- refused";
             in_one_place |= line.starts_with("-- in one place");
-            all_in_one_place |= line.starts_with("-- all in one place");
             continue;
         }
         let Some(last) = line.strip_suffix(';') else {
@@ -84,7 +81,7 @@ fn parse(text: &str) -> Vec<Statement> {
         };
         let text = std::mem::take(&mut current) + last;
         let data = reads_stdin(&text).then(|| copy_data(&mut lines));
-        let in_one_place = std::mem::take(&mut in_one_place) || all_in_one_place;
+        let in_one_place = std::mem::take(&mut in_one_place);
         statements.push(Statement { text, data, refused: std::mem::take(&mut refused), in_one_place });
     }
     assert!(current.is_empty(), "a statement without its semicolon: {current}");

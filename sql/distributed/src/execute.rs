@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
-use cairn_sql_binder::tree::Statement;
+use cairn_sql_binder::tree::{Query, Statement};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::Client;
 use cairn_sql_exec::command_name::command_name;
@@ -24,7 +24,7 @@ use cairn_sql_router::route::table_with_key_update;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
 use crate::constraints::cross_shard;
-use crate::dml::{by_coordinator, global_tables, insert};
+use crate::dml::{by_coordinator, global_tables, insert, interleaved};
 use crate::participant::connection::ExecutionMode;
 use crate::participant::session_context;
 use crate::query::local_route::local_route;
@@ -63,10 +63,11 @@ pub async fn run_distributed(
     }
 }
 
-/// Returns whether a statement may call `cairn_locate`.
+/// Returns whether a statement may call `cairn_locate` or `cairn_shard_map`.
 fn may_locate(prepared: &Prepared) -> bool {
     use cairn_sql_binder::tree::Expr;
-    let mut is_call = |part: &Expr| matches!(part, Expr::Call { function, .. } if function.name == "cairn_locate");
+    let locates = |name| matches!(name, "cairn_locate" | "cairn_shard_map");
+    let mut is_call = |part: &Expr| matches!(part, Expr::Call { function, .. } if locates(function.name));
     prepared.query().is_none_or(|query| query.any_expr(&mut is_call))
 }
 
@@ -230,6 +231,16 @@ async fn run_on_coordinator(
 ) -> Result<Result<Completed, Rc<Prepared>>, Failure> {
     if locality::writes_remote_table(&whole) {
         insert::check_constants(backend, &whole, params)?;
+    }
+    if interleaved::is_needed(&whole, &backend.catalog()) {
+        let written = Box::pin(interleaved::run(backend, &whole, params, deadline)).await?;
+        if let Some(query) = whole.query() {
+            let rows = Statement::Query(Box::new(Query::of_rows(query.columns.clone(), written.rows)));
+            return Ok(Err(gather::without_remote_tables(backend, stages::statement_fragment(&whole, rows)?)));
+        }
+        options.describe_to(&whole, client);
+        let held = PendingRows { rows: written.rows.into(), ..PendingRows::default() };
+        return Ok(Ok(modify::finish_write(backend, &whole, written.count, held, options, deadline, client).await?));
     }
     let prepared = if whole.may_have_stages() {
         stages::run_stages_and_locks(backend, whole, params, deadline).await?

@@ -76,6 +76,11 @@ pub trait FileRelation: fmt::Debug + Send + Sync {
     fn columns(&self) -> &[(Arc<str>, Type)];
     /// Returns the estimated number of rows, for planning.
     fn rows_about(&self) -> usize;
+    /// Returns the OID of the remote table from which the rows were fetched, if they were.
+    #[doc(hidden)]
+    fn fetched_table(&self) -> Option<u32> {
+        None
+    }
     /// Returns notices about the assumptions made during inspection.
     fn notices(&self) -> &[Notice];
     /// Starts a scan of `columns`, which are positions in ascending order. Files that changed since inspection are

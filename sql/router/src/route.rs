@@ -56,8 +56,8 @@ pub fn table_with_key_update(statement: &Statement) -> Option<Oid> {
         Statement::Merge(merge) => return (merge.table.clusters.len() > 1).then_some(merge.table.oid),
         _ => return None,
     };
-    let moves =
-        table.clusters.len() > 1 && assignments.iter().any(|(column, _)| distribution_columns(table).contains(column));
+    let may_change = |at: &usize| table.columns[*at].generated || assignments.iter().any(|(column, _)| column == at);
+    let moves = table.clusters.len() > 1 && distribution_columns(table).iter().any(may_change);
     moves.then_some(table.oid)
 }
 

@@ -41,11 +41,33 @@ pub fn set_for_values(table: &Table, values: &[Datum]) -> Result<usize, SqlError
     set_for_key(table, &encode_as_key(table, distribution_columns(table), values)?)
 }
 
+/// Returns the bucket of these distribution key values.
+#[doc(hidden)]
+pub fn bucket_for_values(table: &Table, values: &[Datum]) -> Result<u16, SqlError> {
+    Ok(bucket_of(&encode_distribution_key(table, values.iter())?))
+}
+
+/// Encodes the distribution key of a row. All keys that contain NULL are empty, and so belong to bucket 0.
+#[doc(hidden)]
+pub fn encode_distribution_key<'a>(
+    table: &Table,
+    values: impl Iterator<Item = &'a Datum> + Clone,
+) -> Result<Vec<u8>, SqlError> {
+    match values.clone().any(Datum::is_null) {
+        true => Ok(Vec::new()),
+        false => encode_as_key(table, distribution_columns(table), values),
+    }
+}
+
 /// Returns the position of the replica set that owns an encoded distribution key.
 pub fn set_for_key(table: &Table, key: &[u8]) -> Result<usize, SqlError> {
     let Some(spread) = &table.spread else { return Ok(0) };
     let mut reader = KeyReader::new(key);
     if let Some(column) = distribution_columns(table).first() {
+        if key.is_empty() {
+            // Keys with NULL move in the last step of a rebalance.
+            return Ok(spread.shares.cluster(0));
+        }
         decode_key(table.columns[*column].ty.id, KeyOrder::ASC, &mut reader)?;
     }
     let first = key.len() - reader.rest().len();
@@ -75,23 +97,20 @@ pub fn distribution_columns(table: &Table) -> &[usize] {
     }
 }
 
-/// Pairs each new row with the replica set that owns it.
+/// Pairs each new row with the replica set that owns it. `into` must include the generated columns of the key.
 pub fn route_rows(table: &Table, into: &[usize], rows: Vec<Vec<Datum>>) -> Result<Vec<RoutedRow>, SqlError> {
-    let places: Vec<Option<usize>> =
-        distribution_columns(table).iter().map(|column| into.iter().position(|given| given == column)).collect();
+    if table.clusters.len() < 2 {
+        return Ok(rows.into_iter().map(|row| (0, row)).collect());
+    }
+    let place = |column: &usize| match into.iter().position(|given| given == column) {
+        None if table.columns[*column].generated => Err(SqlError::internal("generated distribution key is missing")),
+        place => Ok(place),
+    };
+    let places = distribution_columns(table).iter().map(place).collect::<Result<Vec<_>, _>>()?;
     let placed = |row: Vec<Datum>| {
-        // A row with NULL in a NOT NULL key column goes to the first replica set, which raises the standard error.
-        let lacks = |(place, column): (&Option<usize>, &usize)| {
-            table.columns[*column].not_null
-                && place.is_none_or(|place| row[place].is_null())
-                && !table.columns[*column].generated
-        };
-        let set = if table.clusters.len() < 2 || places.iter().zip(distribution_columns(table)).any(lacks) {
-            0
-        } else {
-            set_for_values(table, &distribution_values(table, &row, &places)?)?
-        };
-        Ok((set, row))
+        let values = places.iter().map(|place| place.map_or(&Datum::Null, |place| &row[place]));
+        let key = encode_distribution_key(table, values)?;
+        Ok((set_for_key(table, &key)?, row))
     };
     rows.into_iter().map(placed).collect()
 }
@@ -122,17 +141,4 @@ pub fn insert_values_clause(table: &Table, into: &[usize], rows: usize, taken: u
             parameter_rows(rows, into.len(), taken)
         ),
     }
-}
-
-/// Returns the distribution key values of a row. Fails with 0A000 if one is missing or NULL.
-fn distribution_values(table: &Table, row: &[Datum], places: &[Option<usize>]) -> Result<Vec<Datum>, SqlError> {
-    let value = |(place, column): (&Option<usize>, &usize)| match place.map(|place| &row[place]) {
-        Some(value) if !matches!(value, Datum::Null) => Ok(value.clone()),
-        _ => {
-            let name = &table.columns[*column].name;
-            let value = if table.columns[*column].generated { "generated" } else { "null" };
-            Err(SqlError::unsupported(format!("a {value} value in DISTRIBUTED BY column \"{name}\"")))
-        }
-    };
-    places.iter().zip(distribution_columns(table)).map(value).collect()
 }

@@ -72,7 +72,7 @@ pub use copy::CopyPlan;
 pub use deferral::{Deferrals, Due, DueReason};
 pub use exec::{Execution, lock_named};
 #[doc(hidden)]
-pub use plan::{PlanInputs, estimate_scan, plan_for};
+pub use plan::{PlanInputs, estimate_scan, plan_for, plan_interleaved};
 pub use plan::{PlanOptions, ShortPlan, plan, plan_with};
 pub use request::{Answer, Request, TriggerEvent};
 pub use row_ids::RowIds;

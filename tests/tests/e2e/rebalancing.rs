@@ -434,3 +434,23 @@ fn an_error_names_the_replica_set() {
         "{failure}"
     );
 }
+
+#[test]
+fn null_and_generated_distribution_keys_keep_their_rows_through_moves() {
+    let cluster = cluster_with(2);
+    let mut client = cluster.connect(0);
+    client.ok("create table item (id int primary key, n int, k int generated always as (nullif(n % 9, 0)) stored,
+               unique nulls not distinct (k, n)) distributed by (k) in tier hot");
+    client.ok("insert into item select g, g + 100 from generate_series(1, 90) g");
+    client.ok("update item set n = id");
+    for (weight, buckets) in [(1, "1500 1500"), (0, "3000"), (2, "2000 1000")] {
+        set_weight(&cluster, "hot/1", weight);
+        until(&mut client, &format!("{BUCKETS} and buckets > 0"), buckets);
+        for condition in ["is null", "= 1", "= 2", "= 3", "= 4"] {
+            assert_eq!(client.ok(&format!("select count(*) from item where k {condition}")).value(), "10");
+        }
+        assert_eq!(client.err("insert into item values (0, 9)"), "23505");
+        let upsert = "insert into item values (18, 1000) on conflict (id) do update set n = item.n returning n";
+        assert_eq!(client.ok(upsert).value(), "18");
+    }
+}

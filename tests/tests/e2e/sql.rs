@@ -10,7 +10,7 @@ use std::fmt::Write;
 use std::path::PathBuf;
 
 use cairn_tests::corpus::{Statement, answers, files, marked_statements, part, statements};
-use cairn_tests::{Answer, Client, Cluster, Failure, Server, Tiers, number};
+use cairn_tests::{Answer, Client, Cluster, Failure, Server, Tiers, eventually, number};
 
 #[test]
 fn answers_are_those_of_postgresql() {
@@ -101,6 +101,36 @@ fn answers_are_the_same_on_sharded_tables() {
     compare(|| tiers.coordinator.connect(), "memtx", SHARDED, &part(3));
 }
 
+/// The limits in `docs/user/sharding.md` name each of these forms.
+#[test]
+fn sharded_tables_refuse_at_most_twenty_statements() {
+    let marked = files().iter().flat_map(|file| statements(file)).filter(|statement| statement.in_one_place).count();
+    assert!(marked <= 20, "{marked} statements are marked `-- in one place`");
+}
+
+/// A third shard receives its rows after a third of each file, and gives them up after two thirds. Transaction blocks
+/// begin only between moves, because a move may fail them with 40001.
+#[test]
+#[ignore = "takes minutes: make corpus"]
+fn answers_are_the_same_while_a_shard_is_added_and_removed() {
+    const UNFINISHED: &str = "select count(*) from cairn_share where state <> 'balanced'";
+    let cluster = Cluster::with_coordinators(1, 3);
+    let (mut admin, mut weight) = (cluster.connect(0), "1");
+    let resize = |statement: &Statement, progress: f64| {
+        let wanted = if (0.33..0.67).contains(&progress) { "1" } else { "0" };
+        let mut unfinished = || admin.ok(UNFINISHED).text();
+        if wanted != weight {
+            eventually(120, "the previous move ends", || unfinished() == "0");
+            cluster.command(&["weight", "hot/3", wanted]).expect("the replica set exists");
+            weight = wanted;
+        }
+        if ["begin", "start"].iter().any(|word| statement.text.to_ascii_lowercase().starts_with(word)) {
+            eventually(120, "the move ends", || unfinished() == "0");
+        }
+    };
+    compare_with(|| cluster.connect(0), "memtx", SHARDED, &part(0), resize);
+}
+
 #[test]
 fn answers_are_the_same_where_each_core_has_a_shard() {
     let server = Server::start(&["instance.cores=2", "instance.shard_per_core=on", "instance.memory=true"]);
@@ -171,6 +201,17 @@ fn is_selected(mode: &str) -> bool {
 
 /// Runs the files on one engine in one mode.
 fn compare(connect: impl Fn() -> Client, engine: &str, mode: &str, files: &[PathBuf]) {
+    compare_with(connect, engine, mode, files, |_, _| {});
+}
+
+/// Like [`compare`]. Before each transaction, calls `between` with its first statement and the finished fraction of the file.
+fn compare_with(
+    connect: impl Fn() -> Client,
+    engine: &str,
+    mode: &str,
+    files: &[PathBuf],
+    mut between: impl FnMut(&Statement, f64),
+) {
     if !is_selected(mode) {
         return;
     }
@@ -190,6 +231,9 @@ fn compare(connect: impl Fn() -> Client, engine: &str, mode: &str, files: &[Path
             .filter(|_| statements.iter().any(|statement| statement.in_one_place))
             .map(|server| Replay { run: Run::new(server.connect(), engine, "auto"), has_skipped: false });
         for (at, (statement, expected)) in statements.iter().zip(&expected).enumerate() {
+            if run.client.status == b'I' {
+                between(statement, at as f64 / statements.len() as f64);
+            }
             let answer = run.answer(statement);
             compared += 1;
             let is_refusal = statement.in_one_place && error_code(&answer) == Some("0A000");
@@ -200,8 +244,7 @@ fn compare(connect: impl Fn() -> Client, engine: &str, mode: &str, files: &[Path
             }
             let replayed = replay.as_mut().and_then(|replay| replay.answer(statement));
             let Some(problem) = problem(statement, &answer, expected, mode) else { continue };
-            if statement.in_one_place && replayed.as_ref().is_some_and(|own| is_same_on_shards(statement, &answer, own))
-            {
+            if replayed.as_ref().is_some_and(|own| is_same_on_shards(statement, &answer, own)) {
                 after_refusal += 1;
             } else if in_scan_order.contains(&at) && outline(&answer) == outline(expected)
                 || in_any_order.contains(&at) && sorted(&answer) == sorted(replayed.as_ref().unwrap_or(expected))

@@ -15,7 +15,7 @@ use cairn_sql_types::ty::Collated;
 use cairn_sql_types::{Datum, TypeId};
 
 use crate::stages::Visit;
-use crate::tree::{Expr, FromItem, Query, RelId, Statement};
+use crate::tree::{Expr, FromItem, Locking, Query, RelId, Statement};
 
 impl Statement {
     /// Returns whether a participant can execute `text` unchanged. `tables` are the tables that it uses.
@@ -42,6 +42,12 @@ impl Statement {
 
     /// Returns the relations that the statement's locking clauses apply to.
     pub fn locked_relations(&mut self) -> Vec<RelId> {
+        self.locking_clauses().into_iter().flat_map(|clause| clause.relations).collect()
+    }
+
+    /// Returns the locking clauses of all queries in the statement.
+    #[doc(hidden)]
+    pub fn locking_clauses(&mut self) -> Vec<Locking> {
         let mut features = Features::default();
         self.visit(&mut features);
         features.locked
@@ -124,7 +130,7 @@ struct Features {
     records: bool,
     users_types: bool,
     field_names: bool,
-    locked: Vec<RelId>,
+    locked: Vec<Locking>,
 }
 
 impl Features {
@@ -157,7 +163,7 @@ impl Features {
 impl Visit for Features {
     fn query(&mut self, query: &mut Query) {
         self.queries = true;
-        self.locked.extend(query.locking.iter().flat_map(|locking| &locking.relations));
+        self.locked.extend(query.locking.iter().cloned());
         query.with.iter_mut().for_each(|item| self.query(&mut item.query));
         self.body(query);
     }

@@ -19,7 +19,7 @@ use cairn_sql_catalog::schema::Table;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_router::placement::TableLocation;
-use cairn_sql_router::sharding::{distribution_columns, encode_as_key, parameter_rows, set_for_values};
+use cairn_sql_router::sharding::{distribution_columns, encode_distribution_key, parameter_rows, set_for_values};
 use cairn_sql_short::distributed::UniqueKey;
 use cairn_sql_types::{Datum, SqlError, TypeId};
 
@@ -42,7 +42,7 @@ pub(crate) fn global_index_name(table: &Table, key: &UniqueKey) -> String {
 
 /// Encodes the distribution key of a row.
 pub(crate) fn distribution_key_of(table: &Table, row: &[Datum]) -> Result<Vec<u8>, SqlError> {
-    encode_as_key(table, distribution_columns(table), distribution_columns(table).iter().map(|column| &row[*column]))
+    encode_distribution_key(table, distribution_columns(table).iter().map(|column| &row[*column]))
 }
 
 /// Updates the global unique indexes for changed rows. Fails with 23505 on a duplicate.

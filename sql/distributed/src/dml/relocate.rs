@@ -12,10 +12,10 @@ use cairn_sql_catalog::schema::Table;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::moved_rows::MovingRows;
-use cairn_sql_router::sharding::{distribution_columns, parameter_rows, quoted_column_list};
-use cairn_sql_types::{Datum, SqlError, TypeId};
+use cairn_sql_router::sharding::{distribution_columns, parameter_rows, quoted_column_list, types_of};
+use cairn_sql_types::Datum;
 
-use crate::execute::unsupported;
+use crate::dml::requests::DelegatedKeys;
 use crate::query::gather::ROWS_MAX;
 use crate::query::{partial, results};
 use crate::schema::set_tier::{self, LoadTarget};
@@ -27,23 +27,6 @@ const BATCH_ROWS: usize = 500;
 /// The distribution keys of misplaced rows, by table and current replica set.
 pub(crate) type MisplacedRows = BTreeMap<(Oid, Arc<str>), Vec<Vec<Datum>>>;
 
-/// Fails with 0A000 if changing a table's distribution key could break a foreign key that its replica sets enforce
-/// locally.
-pub(crate) fn check_distribution_key_update(table: &Table, backend: &Backend) -> Result<(), SqlError> {
-    let catalog = backend.catalog();
-    let refers = |(other, key): &(Oid, Oid)| {
-        catalog.table(*other).is_some_and(|other| other.foreign_keys.iter().any(|own| own.oid == *key && !own.apart))
-    };
-    let to_rows_there = |target: Oid| catalog.table(target).is_some_and(|target| target.copies.is_empty());
-    match table.foreign_keys.iter().any(|key| !key.apart && to_rows_there(key.target))
-        || table.referenced_by.iter().any(refers)
-    {
-        true => Err(unsupported("changing a DISTRIBUTED BY column that is part of a foreign key")
-            .hint("Delete the rows and insert them again.")),
-        false => Ok(()),
-    }
-}
-
 /// Moves misplaced rows to the replica sets that own them.
 pub(crate) async fn relocate_rows(
     backend: &mut Backend,
@@ -54,32 +37,51 @@ pub(crate) async fn relocate_rows(
     let mut loads = Vec::new();
     for ((table, replica_set), keys) in misplaced {
         let Some(table) = backend.catalog().table(table).cloned() else { continue };
-        check_distribution_key_update(&table, backend)?;
-        let _moving = MovingRows::begin(&backend.activity);
-        let by = distribution_columns(&table);
-        let all = LoadTarget::columns_of(&table);
-        let types =
-            |columns: &[usize]| -> Vec<TypeId> { columns.iter().map(|column| table.columns[*column].ty.id).collect() };
-        for keys in keys.chunks(BATCH_ROWS) {
-            let text = format!(
-                "DELETE FROM {} WHERE ({}) IN ({}) RETURNING {}",
-                backend.qualified_table_name(&table),
-                quoted_column_list(&table, by),
-                parameter_rows(keys.len(), by.len(), 0),
-                quoted_column_list(&table, &all)
-            );
-            let key_types = types(by).into_iter().cycle();
-            let values = results::encode_values(backend, key_types.zip(keys.iter().flatten()))?;
-            let rows =
-                partial::collect_remote_rows(backend, &replica_set, (&text, &values), &types(&all), ROWS_MAX, deadline)
-                    .await?;
-            loads.push((LoadTarget::of(table.clone()), rows));
-        }
+        // The update has queued the checks and actions of these keys.
+        let delegated = DelegatedKeys::all(&backend.catalog(), &table).setting(&backend.catalog());
+        backend.remote_state.get_mut().delegated_keys.clone_from(&delegated);
+        let rows = extract_rows(backend, &table, &replica_set, &keys, deadline).await;
+        backend.remote_state.get_mut().delegated_keys.clear();
+        loads.push((LoadTarget::of(table), rows?, delegated));
     }
-    for (load, rows) in loads {
-        set_tier::load_moved_rows(backend, &load, rows, deadline).await?;
+    for (load, rows, delegated) in loads {
+        backend.remote_state.get_mut().delegated_keys = delegated;
+        let loaded = set_tier::load_moved_rows(backend, &load, rows, deadline).await;
+        backend.remote_state.get_mut().delegated_keys.clear();
+        loaded?;
     }
     // Moving rows needs no constraint checks.
     backend.remote_state.get_mut().change_reports.clear();
     Ok(())
+}
+
+/// Deletes and returns a replica set's rows with these distribution keys. A key that contains NULL stands for all such
+/// keys.
+pub(crate) async fn extract_rows(
+    backend: &mut Backend,
+    table: &Table,
+    replica_set: &Arc<str>,
+    keys: &[Vec<Datum>],
+    deadline: Option<Instant>,
+) -> Result<Vec<Vec<Datum>>, Failure> {
+    let _moving = MovingRows::begin(&backend.activity);
+    let (by, all) = (distribution_columns(table), LoadTarget::columns_of(table));
+    let (with_null, keys): (Vec<_>, Vec<_>) = keys.iter().partition(|key| key.iter().any(Datum::is_null));
+    let mut searches = Vec::new();
+    for keys in keys.chunks(BATCH_ROWS) {
+        let values = types_of(table, by).into_iter().cycle().zip(keys.iter().copied().flatten());
+        let condition = format!("({}) IN ({})", quoted_column_list(table, by), parameter_rows(keys.len(), by.len(), 0));
+        searches.push((condition, results::encode_values(backend, values)?));
+    }
+    if !with_null.is_empty() && by.iter().any(|at| !table.columns[*at].not_null) {
+        searches.push((format!("pg_catalog.num_nulls({}) > 0", quoted_column_list(table, by)), Vec::new()));
+    }
+    let (name, types, mut rows) = (backend.qualified_table_name(table), types_of(table, &all), Vec::new());
+    for (condition, values) in searches {
+        let text = format!("DELETE FROM {name} WHERE {condition} RETURNING {}", quoted_column_list(table, &all));
+        rows.extend(
+            partial::collect_remote_rows(backend, replica_set, (&text, &values), &types, ROWS_MAX, deadline).await?,
+        );
+    }
+    Ok(rows)
 }

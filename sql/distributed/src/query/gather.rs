@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use cairn_sql_binder::TableUse;
 use cairn_sql_binder::remote::TableReference;
+use cairn_sql_binder::remote::interleaved::share_rows;
 use cairn_sql_binder::tree::{Cte, OutputColumn, Query, Statement};
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::Table;
@@ -20,8 +21,9 @@ use cairn_sql_router::placement::TableLocation;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 
-use crate::execute::unsupported;
-use crate::query::{evaluate, fetch};
+use crate::dml::interleaved;
+use crate::query::fetched::all_rows;
+use crate::query::{evaluate, locking, workers};
 
 /// Maximum number of remote rows that one operation holds in memory.
 pub(crate) const ROWS_MAX: usize = 1_000_000;
@@ -37,6 +39,9 @@ pub(crate) async fn gather_remote_rows(
     params: &[Datum],
     deadline: Option<Instant>,
 ) -> Result<Rc<Prepared>, Failure> {
+    if let Some(rest) = Box::pin(workers::fetch_or_distribute(backend, &prepared, params, deadline)).await? {
+        return Ok(rest);
+    }
     let Some(mut statement) = prepared.statement().cloned() else { return Ok(prepared) };
     if prepared.calls_on_core() {
         evaluate::inline_sequence_values(backend, &mut statement, params)?;
@@ -53,12 +58,13 @@ pub(crate) async fn inline_remote_tables(
     params: &[Datum],
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
-    let found = fetch::fetch_remote_tables(backend, statement, wanted, params, deadline).await?;
-    if statement.locked_relations().iter().any(|rel| found.contains_key(rel)) {
-        return Err(unsupported("FOR UPDATE/SHARE on a remote table in this subquery").into());
-    }
+    let found = locking::fetch_for_locking(backend, statement, wanted, params, deadline).await?;
+    let is_locked = statement.locked_relations().iter().any(|rel| found.contains_key(rel));
     statement.substitute_rows(&found);
-    if backend.core.is_coordinator() && found.values().map(|rows| rows.rows_about()).sum::<usize>() <= INLINE_ROWS_MAX {
+    if backend.core.is_coordinator()
+        && !is_locked
+        && found.values().map(|rows| rows.rows_about()).sum::<usize>() <= INLINE_ROWS_MAX
+    {
         let queries = backend.with_eval_context(|context| {
             found
                 .into_iter()
@@ -72,12 +78,7 @@ pub(crate) async fn inline_remote_tables(
 
 fn as_values(fetched: Arc<dyn FileRelation>, context: &EvalContext<'_>) -> Result<Query, SqlError> {
     let columns = fetched.columns().iter().map(|(name, ty)| OutputColumn { name: name.clone(), ty: *ty, source: None });
-    let columns: Vec<OutputColumn> = columns.collect();
-    let (mut reader, mut rows) = (fetched.open(&[], context)?, Vec::new());
-    while let Some(batch) = reader.next(context, &|| Ok(()))? {
-        rows.extend(batch);
-    }
-    Ok(Query::of_rows(columns, rows))
+    Ok(Query::of_rows(columns.collect(), all_rows(&fetched, context)?))
 }
 
 /// Fetches, before a data-modifying CTE runs, the rows that the rest of the statement reads from the remote tables
@@ -115,11 +116,13 @@ async fn prefetch_changed_tables(
 ) -> Result<(), Failure> {
     let target = statement.target().filter(|_| !matches!(statement, Statement::Insert(_))).map(|table| table.oid);
     if target == Some(changed.oid) {
-        return Err(unsupported("modifying the same remote table twice in a statement with WITH").into());
+        return Err(SqlError::internal("two stages change the same remote table").into());
     }
     // Referential actions may also change the referencing tables.
     let follows = |table: Oid| Some(table) != target && changed.referenced_by.iter().any(|(other, _)| *other == table);
-    let is_changed = |mention: &TableReference| mention.table.oid == changed.oid || follows(mention.table.oid);
+    let catalog = backend.catalog();
+    let is_changed =
+        |mention: &TableReference| share_rows(&mention.table, changed, &catalog) || follows(mention.table.oid);
     inline_remote_tables(backend, statement, is_changed, params, deadline).await
 }
 
@@ -150,10 +153,15 @@ pub(crate) async fn gather_for_nested_query(
     if !backend.accesses_remote_tables(prepared) {
         return Ok(None);
     }
+    let inner = statement_fragment(prepared, Statement::Query(Box::new(query.clone())))?;
+    if interleaved::is_needed(&inner, &backend.catalog()) {
+        let rows = Box::pin(interleaved::run(backend, &inner, params, deadline)).await?.rows;
+        let rows = Statement::Query(Box::new(Query::of_rows(query.columns.clone(), rows)));
+        return Ok(Some(without_remote_tables(backend, statement_fragment(prepared, rows)?)));
+    }
     if let Some(rows) = stages::materialize_staged_query(backend, query, prepared, params, deadline).await? {
         return Ok(Some(without_remote_tables(backend, rows)));
     }
-    let inner = statement_fragment(prepared, Statement::Query(Box::new(query.clone())))?;
     gather_remote_rows(backend, Rc::new(inner), params, deadline).await.map(Some)
 }
 

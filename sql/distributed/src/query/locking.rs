@@ -4,13 +4,15 @@
 //! Under READ COMMITTED a row can change between these steps. The coordinator therefore repeats the query until every
 //! result row was locked before the query ran.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Instant;
 
-use cairn_sql_binder::tree::{Query, Statement};
+use cairn_sql_binder::remote::{TableReference, TableRows};
+use cairn_sql_binder::tree::{LockWait, Query, Statement};
 use cairn_sql_binder::utility::IsolationLevel;
 use cairn_sql_binder::{LockQuery, NamedLock};
+use cairn_sql_catalog::Oid;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::execute::stages::{self, statement_fragment};
 use cairn_sql_exec::failure::{Failure, serialization_failure};
@@ -20,7 +22,8 @@ use cairn_sql_short::lock_named;
 use cairn_sql_types::{Datum, SqlError};
 
 use crate::dml::keyed::{self, RowKey};
-use crate::query::gather;
+use crate::query::{fetch, fetched, gather};
+use crate::state::RemoteStateExt;
 
 /// Maximum number of attempts while concurrent transactions change the rows.
 pub(crate) const MAX_ATTEMPTS: usize = 20;
@@ -94,6 +97,45 @@ pub(crate) async fn gather_and_lock_remote_rows(
     let rows = lock_query_rows(backend, query, &wanted, &prepared, params, deadline).await?;
     let query = Query::of_rows(query.columns.clone(), rows);
     Ok(gather::without_remote_tables(backend, statement_fragment(&prepared, Statement::Query(Box::new(query)))?))
+}
+
+/// Fetches the remote tables that satisfy `wanted`, for a plan that locks their rows as it reads them. Such a plan cannot
+/// restart, so under READ COMMITTED every fetched row for which it might wait is locked beforehand.
+pub(crate) async fn fetch_for_locking(
+    backend: &mut Backend,
+    statement: &mut Statement,
+    wanted: impl Fn(&TableReference) -> bool,
+    params: &[Datum],
+    deadline: Option<Instant>,
+) -> Result<TableRows, Failure> {
+    let (catalog, clauses, mut locked) = (backend.catalog(), statement.locking_clauses(), BTreeSet::new());
+    for _ in 0..MAX_ATTEMPTS {
+        let found = fetch::fetch_remote_tables(backend, statement, &wanted, params, deadline).await?;
+        let locked_before = locked.len();
+        for (rel, clause) in clauses.iter().flat_map(|clause| clause.relations.iter().map(move |rel| (*rel, clause))) {
+            let Some(table) = found.get(&rel).and_then(|rows| catalog.table(Oid(rows.fetched_table()?))) else {
+                continue;
+            };
+            if table.clusters.is_empty() {
+                backend.require_catalog_shard()?;
+            }
+            if clause.wait != LockWait::Wait || !is_read_committed(&backend.state) {
+                continue;
+            }
+            let (key, mut new) = (RowKey(table), Vec::new());
+            for row in backend.with_eval_context(|context| fetched::all_rows(&found[&rel], context))? {
+                let values = key.of_row(&row);
+                new.extend(locked.insert((rel, key.bytes(&values)?)).then_some(values));
+            }
+            let new = Vec::from_iter(new.iter().map(Vec::as_slice));
+            backend.remote_state.get_mut().only_reads = false;
+            Box::pin(keyed::lock_by_key(backend, table, &new, (clause.strength, clause.wait), deadline)).await?;
+        }
+        if locked.len() == locked_before {
+            return Ok(found);
+        }
+    }
+    Err(retries_exhausted().into())
 }
 
 async fn lock_query_rows(

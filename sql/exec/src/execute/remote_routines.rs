@@ -84,7 +84,7 @@ impl TableWatch {
     pub(crate) fn report_to_write(&self, backend: &mut Backend) -> Result<(), SqlError> {
         let is_written = self.is_written(backend);
         let Some(execution) = &mut backend.statement.scratch.execution else { return Ok(()) };
-        if is_written {
+        if is_written || execution.interleaves_remote_writes() {
             execution.record_nested_write();
         }
         match execution.written_remote_table() {

@@ -188,7 +188,6 @@ pub(crate) async fn run_stages(
     select::check_locking_allowed(backend, prepared)?;
     let mut rest = prepared.statement().cloned().ok_or_else(|| SqlError::internal("staged statement is empty"))?;
     let mut waiting = rest.with_items().map(std::mem::take).unwrap_or_default();
-    check_statement_triggers(&rest, &waiting)?;
     if backend.statement.scratch.view.is_none() {
         backend.statement.scratch.view = Some(backend.with_txn(|_, txn| txn.current_view()));
     }
@@ -233,21 +232,6 @@ pub(crate) async fn run_stages(
         *items = done;
     }
     Ok(Rc::new(statement_fragment(prepared, rest)?))
-}
-
-/// Fails with 0A000 if several parts of a statement write a remote table that has statement triggers. Each part would
-/// fire them as if it were the whole statement.
-fn check_statement_triggers(rest: &Statement, items: &[Cte]) -> Result<(), SqlError> {
-    let parts = items.iter().filter_map(|item| item.write.as_deref()).chain([rest]);
-    let mut written = Vec::new();
-    for table in parts.filter_map(Statement::target).filter(|table| !table.clusters.is_empty()) {
-        let mut events = table.triggers.iter().filter(|trigger| !trigger.row).map(|trigger| &trigger.events);
-        if written.contains(&table.oid) && events.any(|on| on.insert || on.update || on.delete) {
-            return Err(SqlError::unsupported("writing a remote table with statement triggers twice in one statement"));
-        }
-        written.push(table.oid);
-    }
-    Ok(())
 }
 
 /// Runs one stage, which may read the WITH items before it.

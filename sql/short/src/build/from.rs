@@ -174,7 +174,10 @@ impl Builder<'_> {
                 let columns = [("last_value", TypeId::INT8), ("log_cnt", TypeId::INT8), ("is_called", TypeId::BOOL)];
                 (*rel, &sequence.name, columns.iter().map(typed).collect())
             }
-            FromItem::File { rel, file } => (*rel, file.function(), file.columns().to_vec()),
+            FromItem::File { rel, file } => {
+                self.fetched.extend(file.fetched_table().map(|table| (*rel, cairn_sql_catalog::Oid(table))));
+                (*rel, file.function(), file.columns().to_vec())
+            }
             _ => return Err(NotShort("an item without a plan")),
         };
         self.names.add(rel, &name.into(), columns.iter().map(|(name, _)| name.clone()));

@@ -20,6 +20,7 @@ use std::sync::Arc;
 
 use cairn_base::SpaceId;
 use cairn_sql_binder::tree::{CteId, Expr, Query, RelId, Statement};
+use cairn_sql_catalog::Oid;
 use cairn_sql_types::row::RowLayout;
 use rustc_hash::FxHashMap;
 
@@ -101,6 +102,8 @@ struct Builder<'p> {
     ctes: Vec<CtePlan>,
     cte_slots: FxHashMap<CteId, (usize, Arc<str>)>,
     tables: Vec<table::ScannedTable>,
+    /// The remote table of each relation that consists of fetched rows.
+    fetched: FxHashMap<RelId, Oid>,
     /// The number of built parts that have side effects or need the session. Rows are not read ahead through them.
     effects: usize,
     may_nest: bool,
@@ -183,6 +186,7 @@ impl<'p> Builder<'p> {
             ctes: Vec::new(),
             cte_slots: FxHashMap::default(),
             tables: Vec::new(),
+            fetched: FxHashMap::default(),
             effects: 0,
             may_nest: false,
             in_fallback: false,

@@ -102,6 +102,11 @@ impl Builder<'_> {
         let mut locks = Vec::new();
         for (rel, strength, wait) in row_locks(locking) {
             let register = self.relations.get(&rel).copied();
+            let remote = self.fetched.get(&rel).and_then(|table| self.planner.catalog.table(*table));
+            if let Some((register, table)) = register.zip(remote) {
+                locks.push((register, RowLock { table: table.clone(), strength, wait }));
+                continue;
+            }
             let scanned = self.tables.iter_mut().find(|table| Some(table.target.output) == register);
             let scanned = scanned.ok_or(NotShort("a locking clause on this relation"))?;
             scanned.lock = Some(wait);

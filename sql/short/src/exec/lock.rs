@@ -21,6 +21,7 @@ use crate::eval::Source;
 use crate::partition::locate;
 use crate::shape::TableShape;
 use crate::write::encode_given;
+use crate::write::remote::lock_fetched_row;
 
 /// The lock to take on a table's rows.
 #[derive(Clone)]
@@ -160,13 +161,20 @@ impl Operator for LockRows {
             let Some((register, lock)) = self.locks.get(at) else {
                 self.next = None;
                 let returned = cx.exec.scratch.cursor.as_mut();
-                if returned.is_none_or(|returned| returned.keys.insert(std::mem::take(&mut self.keys))) {
+                if returned
+                    .is_none_or(|returned| self.keys.is_empty() || returned.keys.insert(std::mem::take(&mut self.keys)))
+                {
                     return Ok(true);
                 }
                 continue;
             };
             self.keys.truncate(at);
-            if let Source::Row { key, row, .. } = cx.state.registers[*register].source() {
+            if !lock.table.clusters.is_empty() {
+                if !lock_fetched_row(lock, *register, cx)? {
+                    self.next = None;
+                    continue;
+                }
+            } else if let Source::Row { key, row, .. } = cx.state.registers[*register].source() {
                 let (table, key) =
                     if lock.table.is_partitioned() { locate(cx.exec.catalog, key)? } else { (&lock.table, key) };
                 // As in PostgreSQL, a cursor also skips a row that its transaction has changed since it was opened.
