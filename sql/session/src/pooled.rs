@@ -15,6 +15,11 @@ impl Session {
         if self.backend.is_pooled() && !self.in_block() {
             report(&self.backend, &mut send);
         }
+        if let Some(status) = self.backend.core.shard_map_status(&self.backend.settings, &self.backend.database)
+            && !self.in_block()
+        {
+            send("cairn.shard_map", &status);
+        }
     }
 }
 

@@ -26,6 +26,7 @@ pub(super) static RELATIONS: &[SystemRelation] = &[
     with_rows(c::PICO_TIER, SystemRows::Session),
     relation(c::PICO_TABLE, tables),
     relation(c::PICO_INDEX, indexes),
+    relation(c::PICO_BUCKET, buckets),
     session_dependent(c::PICO_USER, users),
     session_dependent(c::PICO_DB_CONFIG, system_settings),
     relation(c::PICO_PLUGIN, none),
@@ -164,6 +165,19 @@ fn tables(catalog: &Catalog) -> Vec<Vec<Datum>> {
             .done()
     };
     user_tables(catalog).map(row).collect()
+}
+
+/// A bucket that is being moved keeps its replica set until the table's move ends.
+fn buckets(catalog: &Catalog) -> Vec<Vec<Datum>> {
+    let mut rows = Vec::new();
+    for table in user_tables(catalog) {
+        let name = Datum::text(relation_name(catalog, table.schema, &table.name));
+        for (buckets, position) in table.spread.iter().flat_map(|spread| spread.shares.ranges()) {
+            let owner = table.clusters.get(position).map_or(Datum::Null, |owner| Datum::text(&**owner));
+            rows.extend(buckets.map(|bucket| vec![name.clone(), Datum::Int8(bucket.into()), owner.clone()]));
+        }
+    }
+    rows
 }
 
 /// As in Picodata, a table's primary key has the id 0 and its other indexes are numbered from 1.

@@ -34,6 +34,8 @@ pub struct Database {
     pub(crate) session_count: Cell<i32>,
     /// The sizes of its tables on other replica sets, as last fetched.
     pub remote_sizes: RefCell<Arc<SizesThere>>,
+    /// A catalog version, and the version of its shard map.
+    pub(super) placement_version: RefCell<Option<(u64, Rc<str>)>>,
 }
 
 impl Database {
@@ -45,6 +47,7 @@ impl Database {
             replaced: RefCell::default(),
             session_count: Cell::default(),
             remote_sizes: RefCell::default(),
+            placement_version: RefCell::default(),
         })
     }
 

@@ -51,4 +51,7 @@ definitions! {
     PICO_PLUGIN_CONFIG = 16111, PG_CATALOG, "_pico_plugin_config", true => [
         ("plugin", TEXT), ("version", TEXT), ("entity", TEXT), ("key", TEXT), ("value", JSON),
     ];
+    PICO_BUCKET = 16112, PG_CATALOG, "_pico_bucket", true => [
+        ("table_name", TEXT), ("bucket_id", INT8), ("replicaset_name", TEXT),
+    ];
 }

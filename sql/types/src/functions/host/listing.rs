@@ -49,6 +49,17 @@ const LOCATION: Body = Body::Set(
     |context, args| host_rows(9_000_730, context, args),
     &[("shard", TypeId::TEXT), ("replicaset", TypeId::TEXT), ("pg_address", TypeId::TEXT)],
 );
+const SHARD_MAP: Body = Body::Set(
+    |context, args| host_rows(9_000_732, context, args),
+    &[
+        ("first_bucket", TypeId::INT4),
+        ("last_bucket", TypeId::INT4),
+        ("replicaset", TypeId::TEXT),
+        ("pg_address", TypeId::TEXT),
+        ("key_encodings", crate::functions::types::TEXT_ARRAY),
+        ("version", TypeId::TEXT),
+    ],
+);
 const PUBLISHED: Body = Body::Set(
     |context, args| host_rows(6119, context, args),
     &[("relid", TypeId::OID), ("attrs", TypeId::INT2VECTOR), ("qual", TypeId::PG_NODE_TREE)],
@@ -56,6 +67,8 @@ const PUBLISHED: Body = Body::Set(
 
 functions! {
     9000730 cairn_locate(REGCLASS, ANY) -> RECORD [stable, variadic] = LOCATION;
+    9000731 cairn_bucket(REGCLASS, ANY) -> INT4 [stable, variadic] = Body::Host;
+    9000732 cairn_shard_map(REGCLASS) -> RECORD [stable] = SHARD_MAP;
     2289 pg_options_to_table(TEXT_ARRAY) -> RECORD [stable] = Body::Set(options, OPTION);
     3423 pg_partition_tree(REGCLASS) -> RECORD [volatile] = TREE;
     3425 pg_partition_ancestors(REGCLASS) -> REGCLASS [stable] = ANCESTORS;
