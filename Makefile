@@ -24,6 +24,9 @@ PROPTEST_RNG_SEED ?= 1
 NEXTEST := nice -n 10 env PROPTEST_RNG_SEED=$(PROPTEST_RNG_SEED) CAIRN_BIN=$(FAST_CAIRN) $(FAST) nextest run $(FAST_OPTIONS)
 TIMED := scripts/timed
 TEST_BINDINGS := scripts/install-tools bindings && scripts/test-bindings $(FAST_CAIRN) $(dir $(FAST_CAIRN))$(LIBRARY)
+TEST_DRIVERS := scripts/install-tools drivers && work=$$(mktemp -d) && trap "rm -rf $$work" EXIT && \
+	scripts/build-driver-examples $$work && \
+	CAIRN_DRIVER_EXAMPLES=$$work $(NEXTEST) --test e2e --run-ignored only -- shard_aware_drivers::
 TEST_CONSOLE := scripts/install-tools console && scripts/console check && scripts/console test $(FAST_CAIRN)
 
 # scripts/build-rocksdb compiles RocksDB once for all clones. On other platforms its crate compiles it, more slowly.
@@ -39,6 +42,7 @@ help::
 	@echo "  build                         build the server: $(CAIRN)"
 	@echo "  bindings                      build the tarball, the Debian package, the wheel and the npm package in dist/"
 	@echo "  dist                          the same, with profile-guided optimization"
+	@echo "  drivers                       build the shard-aware drivers in dist/"
 	@echo "  console                       format the web console and rebuild its committed bundle"
 	@echo "  doc                           build the documentation of all crates"
 	@echo
@@ -48,6 +52,7 @@ help::
 	@echo "  test T=crash::                run the tests whose names contain this text"
 	@echo "  test SQL=joins                run only tests/sql/joins.sql"
 	@echo "  test-bindings [PARTS=python]  check and test the packages only: c, go, python, node, deb"
+	@echo "  test-drivers                  check and test the shard-aware drivers; CAIRN_TRANSACTIONS=10000 is the long form"
 	@echo "  test-console [PARTS=cluster]  check the web console and run all its tests: data, security, pages, cluster"
 	@echo "  plugin-examples               install Rust for WebAssembly; build and test the plugin template and examples"
 	@echo "  record SQL=joins              record PostgreSQL's output for that file"
@@ -94,6 +99,7 @@ else
 	@$(TIMED) "documentation examples" $(FAST) test $(FAST_OPTIONS) --doc --quiet
 	@$(TIMED) "released API" $(MAKE) --no-print-directory api
 	@$(TIMED) bindings sh -c '$(TEST_BINDINGS)'
+	@$(TIMED) drivers sh -c '$(TEST_DRIVERS)'
 	@$(TIMED) console sh -c '$(TEST_CONSOLE) data security'
 endif
 
@@ -101,6 +107,10 @@ endif
 test-bindings: tools
 	$(FAST) build $(FAST_OPTIONS) --bin cairn --test e2e --lib
 	$(TEST_BINDINGS) $(PARTS)
+
+test-drivers: test-tools
+	$(FAST) build $(FAST_OPTIONS) --bin cairn --test e2e
+	$(TEST_DRIVERS)
 
 test-console: tools
 	$(FAST) build $(FAST_OPTIONS) --bin cairn --test e2e
@@ -137,7 +147,7 @@ fmt:
 
 ruff:
 	@scripts/install-tools api
-	$(TOOLS)/api-python/bin/ruff check --no-cache --select E4,E7,E9,F tests/clients tests/drivers tests/kafka
+	$(TOOLS)/api-python/bin/ruff check --no-cache --select E4,E7,E9,F tests/clients tests/cql tests/drivers tests/kafka
 
 clippy: tools
 	$(FAST) clippy $(FAST_OPTIONS) --all-targets -- -D warnings
@@ -158,10 +168,14 @@ console:
 	@scripts/install-tools console
 	scripts/console build
 
+drivers:
+	@scripts/install-tools drivers
+	@scripts/package-drivers dist
+
 bindings: tools
 	@scripts/install-tools bindings
 	cargo build --release -p cairn -p cairn-c
 	@scripts/package $(CAIRN) $(dir $(CAIRN))$(LIBRARY) dist
 
 .PHONY: help tools test-tools build run cluster test test-bindings test-console plugin-examples check smoke record
-.PHONY: fixture api fmt ruff clippy doc dist console bindings
+.PHONY: fixture api fmt ruff clippy doc dist console bindings drivers test-drivers
