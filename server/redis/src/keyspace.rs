@@ -47,7 +47,8 @@ impl Keyspace {
     /// Like [`Self::find_any`], but does not count as a use of the key.
     pub(crate) async fn peek(&mut self, key: &Bytes) -> Result<Option<Entry>> {
         let entry = self.read_key(key).await?;
-        let is_current = entry.as_ref().and_then(|entry| entry.expires_at).is_none_or(|time| self.transaction.clock.keeps(time));
+        let is_current =
+            entry.as_ref().and_then(|entry| entry.expires_at).is_none_or(|time| self.transaction.clock.keeps(time));
         if self.client.is_reading.get() {
             self.count_lookup(key, is_current && entry.is_some())?;
         }

@@ -46,8 +46,7 @@ pub(crate) async fn serve(server: Rc<Server>, stream: Box<dyn ByteStream>, peer:
     let client = server.clients.add(peer);
     let socket = Socket::new(stream, client.clone(), server.clone());
     let (db, batch, queue, watched, is_quitting) = Default::default();
-    let mut connection =
-        Connection { server, client, peer, socket, db, batch, queue, watched, is_quitting };
+    let mut connection = Connection { server, client, peer, socket, db, batch, queue, watched, is_quitting };
     if let Err(error) = connection.run().await {
         connection.socket.send(error.into_reply()?).await?;
     }
