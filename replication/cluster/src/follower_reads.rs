@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cairn_sql_session::{Core, LocalFuture};
+use cairn_sql_types::{SqlError, SqlState};
 use cairn_sql_wire::{CancelRegistry, LeaderLease, Stream};
 use cairn_txn::Shard;
 use tokio::time::Instant;
@@ -156,6 +157,14 @@ impl LeaderLease for Recent {
             }
             false
         })
+    }
+
+    fn lapse_error(&self) -> Option<SqlError> {
+        let message = "terminating connection because this follower is too far behind its leader";
+        let mut error = SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
+            .hint("Connect to another instance, or raise instance.pg.read_age_max.");
+        error.fields_mut().fatal = true;
+        (!self.is_over()).then_some(error)
     }
 
     fn is_over(&self) -> bool {

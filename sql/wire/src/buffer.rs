@@ -4,8 +4,10 @@
 use std::io;
 use std::rc::Rc;
 
+use cairn_sql_protocol::backend;
 use cairn_sql_protocol::frontend::{self, Frame, ProtocolError, Startup};
 use cairn_sql_session::LocalFuture;
+use cairn_sql_types::SqlError;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -31,6 +33,11 @@ pub trait LeaderLease: std::fmt::Debug {
     fn regained(&self) -> LocalFuture<bool>;
     /// Returns whether leadership is lost for good.
     fn is_over(&self) -> bool;
+    /// Returns the fatal error that replaces a response if the lease is not regained.
+    #[doc(hidden)]
+    fn lapse_error(&self) -> Option<SqlError> {
+        None
+    }
 }
 
 /// A connection and its buffers.
@@ -235,6 +242,12 @@ impl Buffered {
                 && !standing.holds()
                 && !standing.regained().await
             {
+                if let Some(error) = standing.lapse_error().filter(|_| self.sent == 0) {
+                    let mut message = Vec::new();
+                    backend::error(&mut message, &error);
+                    self.stream.write_all(&message).await?;
+                    self.stream.flush().await?;
+                }
                 return Err(io::ErrorKind::ConnectionAborted.into());
             }
             while self.sent < self.output.len() {

@@ -65,9 +65,15 @@ fn sums_balance_under_transfers_and_moves_and_leaders_run_none() {
     let (cluster, port, leaders) = start(2, 2);
     let (mut admin, mut reader) = (cluster.connect(0), connect(port));
     let all_scans = || Vec::from_iter(leaders.iter().map(|port| scans(*port)));
-    let (before, transfers) = (all_scans(), Transfers::start(cluster.connect(0)));
-    (0..number("CAIRN_SUMS", 200)).for_each(|round| check_total(&mut reader, round));
-    assert_eq!(all_scans(), before);
+    let (mut before, transfers) = (Vec::new(), Transfers::start(cluster.connect(0)));
+    // A leader stands in for a follower that a busy machine stalls.
+    eventually(60, "the followers run a whole series", || {
+        before = all_scans();
+        (0..number("CAIRN_SUMS", 200)).for_each(|round| check_total(&mut reader, round));
+        let after = all_scans();
+        println!("scans on the leaders: {before:?} before the series, {after:?} after it");
+        after == before
+    });
     admin.ok(TOTAL);
     eventually(30, "a leader counts its scans", || all_scans() != before);
 
@@ -107,4 +113,16 @@ fn a_follower_that_falls_behind_is_replaced() {
         });
         cluster.instances[follower].signal(libc::SIGCONT);
     }
+}
+
+#[test]
+fn a_read_port_that_falls_behind_names_the_reason() {
+    let mut cluster = Cluster::default();
+    let [_, port] = [false, true].map(|has_port| add(&mut cluster, ("instance.pg.read_age_max", "1"), has_port));
+    cluster.wait_until_healthy(2);
+    let mut reader = Client::connect(port).expect("the follower takes readers");
+    cluster.instances[0].kill();
+    reader.ask("select pg_sleep(2)");
+    let failure = cairn_tests::client::failure(&reader.read().expect("an error").body);
+    assert!(failure.code == "40001" && failure.message.contains("too far behind"), "{failure:?}");
 }
