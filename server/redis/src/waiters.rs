@@ -37,6 +37,8 @@ pub(crate) struct Waiter {
     shared_role: Option<i64>,
     /// Whether a transaction is running the command, or has run it.
     pub(crate) is_claimed: Cell<bool>,
+    /// Whether that transaction is the waiter's own.
+    pub(crate) is_trying: Cell<bool>,
     /// The result, once another task has produced it.
     pub(crate) result: RefCell<Option<Result<Reply>>>,
     /// Signalled when a key may be ready, and when there is a result.
@@ -120,8 +122,8 @@ impl Served {
     /// Ends the claims of a transaction that is durable.
     pub(crate) async fn deliver(mut self) {
         self.claimed.drain(..).for_each(|(waiter, reply)| waiter.finish(Ok(reply)));
-        // Without another reference, the waiter has left.
-        for waiter in self.others.iter().filter(|waiter| Rc::strong_count(waiter) > 1) {
+        // Any other has left or has been served.
+        for waiter in self.others.iter().filter(|waiter| waiter.is_trying.get() || !waiter.is_claimed.get()) {
             waiter.ready.notify_one();
             if tokio::time::timeout(TURN_TIME_MAX, waiter.tried.notified()).await.is_err() {
                 break;
@@ -163,11 +165,15 @@ async fn serve_key(db: &mut Keyspace, key: &Bytes) -> Result<()> {
     for waiter in queue {
         let Some(index) = waiter.blocked.keys.iter().position(|awaited| awaited == key) else { continue };
         let (is_pop, entry) = (waiter.kind() != Kind::Stream, db.peek(key).await?);
-        if waiter.is_claimed.get()
+        if waiter.is_claimed.get() && !waiter.is_trying.get()
             || is_pop && entry.is_none_or(|entry| entry.kind != waiter.kind() || entry.count <= due)
         {
             continue;
-        } else if due > 0 || waiter.shared_role.is_none() || waiter.shared_role != db.sql.quota.shared_role {
+        } else if due > 0
+            || waiter.is_trying.get()
+            || waiter.shared_role.is_none()
+            || waiter.shared_role != db.sql.quota.shared_role
+        {
             due += i64::from(is_pop);
             db.transaction.served.others.push(waiter);
             continue;
@@ -192,8 +198,19 @@ impl Waiters {
     pub(crate) fn register(&self, db: &Keyspace, call: Call, blocked: Blocked) -> Registration<'_> {
         let labels: HashSet<String> = blocked.keys.iter().map(|key| label(db.sql.database, key)).collect();
         let (client, shared_role) = (db.client.clone(), db.sql.quota.shared_role);
-        let (is_claimed, result, ready, released, tried) = Default::default();
-        let waiter = Rc::new(Waiter { call, blocked, client, shared_role, is_claimed, result, ready, released, tried });
+        let (is_claimed, is_trying, result, ready, released, tried) = Default::default();
+        let waiter = Rc::new(Waiter {
+            call,
+            blocked,
+            client,
+            shared_role,
+            is_claimed,
+            is_trying,
+            result,
+            ready,
+            released,
+            tried,
+        });
         for label in &labels {
             self.0.borrow_mut().entry(label.clone()).or_default().push(waiter.clone());
         }
@@ -258,6 +275,7 @@ pub(crate) struct Registration<'a> {
 impl Drop for Registration<'_> {
     fn drop(&mut self) {
         self.waiter.is_claimed.set(true);
+        self.waiter.is_trying.set(false);
         self.waiter.tried.notify_waiters();
         let mut queues = self.waiters.0.borrow_mut();
         for label in &self.labels {

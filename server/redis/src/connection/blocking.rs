@@ -29,6 +29,7 @@ impl Connection {
                     None => waiter.released.notified().await,
                 }
             }
+            waiter.is_trying.set(true);
             // The first attempt finds what was committed before the registration.
             let reply = if is_late { Some(Reply::NullArray) } else { attempt(self.db()?, waiter).await? };
             if let Some(reply) = reply {
@@ -36,6 +37,7 @@ impl Connection {
                 return self.db()?.sql.confirm().await.map(|()| reply);
             }
             waiter.is_claimed.set(false);
+            waiter.is_trying.set(false);
             waiter.tried.notify_waiters();
             let mut poll = pin!(sleep(POLL_INTERVAL));
             is_late = loop {
