@@ -133,7 +133,10 @@ def conditions_and_batches_are_atomic() -> None:
     equal(sum(result.was_applied for _, result in execute_concurrent_with_args(session, claim, [(7,)] * 20)), 1)
     expect("INSERT INTO lwt (p, c) VALUES (1, 1) IF NOT EXISTS", (False, 1, 1, None, None, 7))
     expect("UPDATE lwt SET v = 8 WHERE p = 1 AND c = 1 IF v IN (1, null) AND l = []", (False, 7, None))
+    expect("UPDATE lwt SET s = 1 WHERE p = 1 IF s = 0", (False, None))
     expect("UPDATE lwt SET s = 1 WHERE p = 1 IF s = null", (True,))
+    expect("UPDATE lwt SET v = 1 WHERE p = 1 AND c = 9 IF v = 0", (False,))
+    expect("BEGIN BATCH UPDATE lwt SET s = 2 WHERE p = 1 IF s = 0 APPLY BATCH", (False, 1, 1, 1))
     insert = "INSERT INTO lwt (p, c) VALUES (2, 2)"
     expect(f"BEGIN BATCH {insert} DELETE FROM lwt WHERE p = 1 AND c = 1 IF v > 7 APPLY BATCH", (False, 1, 1, 7))
     refused(session, f"BEGIN BATCH {insert} UPDATE lwt SET l[0] = 1 WHERE p = 1 AND c = 1 APPLY BATCH", "out of bound")

@@ -25,10 +25,11 @@ pub(super) struct Change<T> {
 }
 
 impl Change<Term> {
-    /// Returns `None` if the value is unset.
+    /// Returns `None` if the value, or the index of a deleted element, is unset.
     pub(super) fn evaluate(&self, column: &Column, scope: &Scope<'_>) -> Result<Option<Change<Value>>> {
         let (key, mut value) = (self.key.evaluate(scope)?, self.value.evaluate(scope)?);
         match self.operation {
+            _ if key.is_unset() && value.is_null() && matches!(column.ty, Type::List(_)) => return Ok(None),
             Operation::SetElement if !key.is_present() => {
                 invalid!("Invalid null or unset key or index for {}", column.name)
             }

@@ -7,8 +7,9 @@ use cairn_sql_access::Session;
 use crate::expr::Scope;
 use crate::restrictions::{Predicate, Subject};
 use crate::schema::Table;
+use crate::sql::Conditions;
 use crate::storage::row::{Cell, null_if_empty};
-use crate::{Result, Type, Value, invalid};
+use crate::{Result, Type, Value, invalid, now_millis};
 
 pub(super) enum Condition {
     Exists(bool),
@@ -29,7 +30,11 @@ impl Check<'_> {
         let table = self.table;
         let mut cells = vec![Cell::default(); table.columns.len()];
         let (mut exists, mut has_cells) = (false, false);
-        for store in table.statics.iter().chain((self.key.len() == table.key_len).then_some(&table.rows)) {
+        let statics = table.statics.iter().filter(|store| match self.condition {
+            Condition::Exists(_) => true,
+            Condition::Columns(predicates) => predicates.iter().any(|own| store.positions.contains(&own.columns.start)),
+        });
+        for store in statics.chain((self.key.len() == table.key_len).then_some(&table.rows)) {
             let key = store.encode_key(0, &self.key)?;
             let row = store.lock(session, &key).await?.filter(|row| row.exists());
             exists = row.is_some();
@@ -48,6 +53,28 @@ impl Check<'_> {
             holds &= predicate.holds(&self.operand(predicate)?, &Scope { row: &cells, ..self.scope })?;
         }
         Ok((holds, has_cells.then_some(cells)))
+    }
+
+    /// Returns the first row of the partition, with which Cassandra rejects a condition on static columns.
+    async fn first_row(&self, session: &mut Session) -> Result<Option<Vec<Cell>>> {
+        let (table, mut partition) = (self.table, Conditions::default());
+        table.rows.restrict_prefix(&mut partition, &table.rows.encode_key(0, &self.key[..table.partition_len])?);
+        let rows = table.rows.scan(session, partition, table.is_descending, 1).await?;
+        let Some(datums) = rows.first() else { return Ok(None) };
+        let mut cells: Vec<Cell> = table.rows.decode_key(datums)?.into_iter().map(Cell::from).collect();
+        cells.resize(table.rows.positions.start, Cell::default());
+        cells.extend(table.rows.decode(datums, now_millis())?.cells);
+        Ok(Some(cells))
+    }
+
+    /// Completes a returned row with the static cells of its partition.
+    async fn add_statics(&self, session: &mut Session, cells: &mut [Cell]) -> Result<()> {
+        if let Some(store) = &self.table.statics
+            && let Some(datums) = store.get(session, &store.encode_key(0, &self.key)?).await?.first()
+        {
+            cells[store.positions.clone()].clone_from_slice(&store.decode(datums, now_millis())?.cells);
+        }
+        Ok(())
     }
 
     fn operand(&self, predicate: &Predicate) -> Result<Value> {
@@ -69,14 +96,15 @@ impl Check<'_> {
 /// Tests the conditions, which are on one table. Returns whether all hold, and the response to the request.
 pub(super) async fn test_all(session: &mut Session, checks: &[Check<'_>], is_batch: bool) -> Result<(bool, Response)> {
     let Some(table) = checks.first().map(|check| check.table) else { return Ok((true, Response::void())) };
-    let (mut is_applied, mut found) = (true, Vec::new());
+    let (mut is_applied, mut tested) = (true, Vec::new());
     for check in checks {
         let (holds, row) = check.test(session).await?;
         is_applied &= holds;
-        found.extend(row);
+        tested.push(row);
     }
+    let found = if is_applied { Vec::new() } else { shown_rows(session, checks, tested).await? };
     let mut columns = vec![("[applied]".to_owned(), Type::Boolean)];
-    if is_applied || found.is_empty() {
+    if found.is_empty() {
         return Ok((is_applied, Response::rows(&table.metadata(columns), &[vec![Value::Bool(is_applied)]])));
     }
     let shown = shown_columns(table, checks, is_batch);
@@ -88,6 +116,27 @@ pub(super) async fn test_all(session: &mut Session, checks: &[Check<'_>], is_bat
     rows.sort();
     rows.dedup();
     Ok((false, Response::rows(&table.metadata(columns), &rows)))
+}
+
+/// Returns the rows of a rejected request, given those that its conditions have found.
+async fn shown_rows(
+    session: &mut Session,
+    checks: &[Check<'_>],
+    tested: Vec<Option<Vec<Cell>>>,
+) -> Result<Vec<Vec<Cell>>> {
+    let (key_len, mut rows) = (checks[0].table.key_len, Vec::<Vec<Cell>>::new());
+    let names_no_row = checks.iter().all(|check| check.key.len() < key_len);
+    for (check, row) in checks.iter().zip(tested) {
+        let first = if names_no_row { check.first_row(session).await? } else { None };
+        if let Some(mut row) = first.or(row) {
+            check.add_statics(session, &mut row).await?;
+            rows.push(row);
+        }
+    }
+    if rows.iter().any(|row| row[key_len - 1].value.is_present()) {
+        rows.retain(|row| row[key_len - 1].value.is_present());
+    }
+    Ok(rows)
 }
 
 /// Returns the columns whose current values a rejected request returns.
