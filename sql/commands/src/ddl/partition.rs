@@ -224,7 +224,7 @@ impl DdlContext<'_> {
             false => check_same_columns(&parent, &table)?,
         }
         // The coordinator has moved a remote table beforehand. Without other replica sets, only the labels can differ.
-        if !table.is_placed_like(&parent) && !(table.clusters.is_empty() && parent.clusters.is_empty()) {
+        if !(table.is_placed_like(&parent) || table.clusters.is_empty() && parent.clusters.is_empty()) {
             return Err(refusal(SqlState::SERIALIZATION_FAILURE, "table was moved while it was being attached"));
         }
         let default = self.catalog().partition_bounds(&parent).and_then(|bounds| bounds.default_partition());

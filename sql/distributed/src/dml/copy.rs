@@ -25,10 +25,11 @@ fn can_push_down_copy(backend: &Backend, copy: &Copy, prepared: &Prepared) -> bo
     match &copy.source {
         _ if copy.filter.is_some() || has_own_types && copy.format.binary => false,
         CopySource::Table(table, _) => {
-            !table.columns.iter().any(|column| column.ty.id.is_oid_alias())
-                && backend.catalog().row_security(table.oid).is_none_or(|security| !security.enabled)
-                && !(table.is_partitioned() || table.has_coordinator_checks())
-                && !session_context::may_be_shadowed(backend, std::slice::from_ref(table), &prepared.text)
+            !(table.columns.iter().any(|column| column.ty.id.is_oid_alias())
+                || backend.catalog().row_security(table.oid).is_some_and(|security| security.enabled)
+                || table.is_partitioned()
+                || table.has_coordinator_checks()
+                || session_context::may_be_shadowed(backend, std::slice::from_ref(table), &prepared.text))
         }
         CopySource::Query(query) => routing::can_push_down(backend, prepared, &mut Statement::Query(query.clone())),
     }
