@@ -1,7 +1,9 @@
 //! Tests engine registration. This program is a `cairn` server with one more engine, the testkit's model engine, which
-//! SQL uses like the built-in ones. It also has a linked plugin.
+//! SQL uses like the built-in ones. It also has linked plugins and a linked protocol.
 //!
 //! Invoked as `example_engine run ...` it is that server. Otherwise it starts itself as a server and tests it.
+
+mod typed_access;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -24,7 +26,25 @@ const EXAMPLE: Registration = Registration {
 
 const PROBE: LinkedPackage = LinkedPackage { files: cairn_plugin_probe::FILES, register: cairn_plugin_probe::register };
 
-const TESTS: [(&str, fn()); 3] = [
+/// A service that stores the SQLSTATE of a failed subtransaction when it starts.
+const CATCHER: LinkedPackage = LinkedPackage {
+    files: &[("manifest.yaml", "name: catcher\nversion: 1.0.0\nservices: [{name: main}]")],
+    register: |plugin| {
+        plugin.service("main", async |host, _| {
+            let failed = host.subtransaction(async |host| {
+                host.put("codes", ["undone".into()]).await?;
+                host.execute("INSERT INTO codes VALUES ('undone')", []).await
+            });
+            let code = failed.await.err().map(|error| error.code);
+            host.put("codes", [code.into()]).await
+        });
+    },
+};
+
+const TESTS: [(&str, fn()); 6] = [
+    ("typed_operations_equal_their_sql", typed_access::typed_operations_equal_their_sql),
+    ("an_idle_typed_session_can_be_terminated", typed_access::an_idle_typed_session_can_be_terminated),
+    ("a_service_recovers_from_a_violation", a_service_recovers_from_a_violation),
     ("backup_needs_spaces_only_of_an_engine_with_tables", backup_needs_spaces_only_of_an_engine_with_tables),
     ("sql_uses_an_engine_that_was_registered", sql_uses_an_engine_that_was_registered),
     ("a_linked_plugin_works_like_a_sandboxed_one", a_linked_plugin_works_like_a_sandboxed_one),
@@ -37,7 +57,8 @@ fn main() {
     let arguments: Vec<String> = std::env::args().collect();
     if arguments.get(1).is_some_and(|word| word == "run") {
         let engines: &[Registration] = if std::env::var_os(WITHOUT).is_some() { &[] } else { &[EXAMPLE] };
-        cairn::main_with(engines, &[LinkedPlugin::Package(PROBE)]);
+        let protocol = LinkedPlugin::Protocol(typed_access::start);
+        cairn::main_with(engines, &[LinkedPlugin::Package(PROBE), LinkedPlugin::Package(CATCHER), protocol]);
     }
     // cargo-nextest first asks for the list of tests, and then for the list of ignored tests.
     if arguments.iter().any(|word| word == "--list") {
@@ -51,6 +72,16 @@ fn main() {
         test();
         println!("test {name} ... ok");
     }
+}
+
+fn a_service_recovers_from_a_violation() {
+    let mut server = Server::prepare_program(std::env::current_exe().expect("this program"), &[]);
+    server.restart().expect("the server starts");
+    let mut client = server.connect();
+    client.ok("create table codes (code text primary key); grant all on codes to public");
+    client.ok("create plugin catcher 1.0.0; alter plugin catcher 1.0.0 add service main to tier default");
+    client.ok("alter plugin catcher 1.0.0 enable");
+    assert_eq!(client.ok("select code from codes").text(), "23505");
 }
 
 /// An engine with only the required methods.
