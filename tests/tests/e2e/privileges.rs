@@ -25,6 +25,8 @@ struct Suite {
     roles: &'static str,
     /// The values of `cairn.executor` under which the actions run.
     executors: &'static [&'static str],
+    /// Whether the tables of `objects.sql` are sharded by their primary keys.
+    is_sharded: bool,
 }
 
 const PRIVILEGES: Suite = Suite {
@@ -32,12 +34,14 @@ const PRIVILEGES: Suite = Suite {
     roles: "super owner member noinherit schemaowner dbowner grantee delegate reader writer stranger outsider \
             createrole createdb readall writeall",
     executors: &["auto"],
+    is_sharded: false,
 };
 
 const POLICIES: Suite = Suite {
     directory: "policies",
     roles: "super owner bypass alice bob manager noinherit columns readall stranger",
     executors: &["auto", "analytics", "stepwise"],
+    is_sharded: false,
 };
 
 impl Suite {
@@ -80,6 +84,13 @@ fn policy_outcomes_equal_those_of_postgresql() {
     compare(&POLICIES);
 }
 
+#[test]
+fn policy_outcomes_are_the_same_on_sharded_tables() {
+    if std::env::var("CAIRN_RECORD_PORT").is_err() {
+        compare(&Suite { roles: "owner alice manager", executors: &["auto"], is_sharded: true, ..POLICIES });
+    }
+}
+
 fn compare(suite: &Suite) {
     let (actions, roles) = (actions(suite), suite.roles());
     if let Ok(port) = std::env::var("CAIRN_RECORD_PORT") {
@@ -88,7 +99,8 @@ fn compare(suite: &Suite) {
         return std::fs::write(suite.answer_file(), answers).expect("the answers can be written");
     }
     let recorded = recorded(suite);
-    let server = Server::start(&["instance.memory=true"]);
+    let shards: &[&str] = if suite.is_sharded { &["instance.cores=2", "instance.shard_per_core=on"] } else { &[] };
+    let server = Server::start(&[shards, &["instance.memory=true"]].concat());
     let mut matrix = Matrix::create(suite, server.port());
     let (mut report, mut differences) = (String::new(), 0);
     for executor in suite.executors {
@@ -99,7 +111,9 @@ fn compare(suite: &Suite) {
             let expected = recorded.get(&action.text).unwrap_or_else(|| panic!("not recorded: {}", action.text));
             let mut wrong: BTreeMap<(&str, String), Vec<&str>> = BTreeMap::new();
             for ((role, expected), outcome) in roles.iter().zip(expected).zip(matrix.run(action)) {
-                if !agrees(action.mode, expected, &outcome) {
+                let is_unordered =
+                    suite.is_sharded && !action.text.trim_end_matches("ORDER BY 1::int").contains("ORDER BY");
+                if !(agrees(action.mode, expected, &outcome) || is_unordered && sorted(expected) == sorted(&outcome)) {
                     differences += 1;
                     wrong.entry((expected.as_str(), outcome)).or_default().push(*role);
                 }
@@ -114,6 +128,12 @@ fn compare(suite: &Suite) {
     let cases = actions.len() * roles.len() * suite.executors.len();
     println!("{} actions, {cases} outcomes compared", actions.len());
     assert!(differences == 0, "{differences} of {cases} outcomes differ:\n{report}");
+}
+
+fn sorted(outcome: &str) -> Vec<&str> {
+    let mut parts = Vec::from_iter(outcome.split([' ', ';']));
+    parts.sort_unstable();
+    parts
 }
 
 fn agrees(mode: Mode, expected: &str, outcome: &str) -> bool {
@@ -193,6 +213,9 @@ impl Matrix {
             admin.ok(&statement);
         }
         let mut admin = Client::connect_to(port, "matrix").expect("the database exists");
+        if suite.is_sharded {
+            admin.ok("SET default_table_access_method = 'memtx DISTRIBUTED BY PRIMARY KEY IN TIER cores'");
+        }
         for statement in suite.lines("objects.sql", "--") {
             admin.ok(&statement);
         }
