@@ -34,12 +34,13 @@
 //! ## Reading order
 //!
 //! `cli` (arguments and dispatch), `run` (`cairn run`), `listener`, `signals`, `process`, `trace`, `engines`, `http`,
-//! `plugins`, `redis`, then `embedded` (the library).
+//! `plugins`, `redis`, `cql`, then `embedded` (the library).
 
 mod cli;
 mod client_port;
 mod compat;
 mod counting_allocator;
+mod cql;
 mod embedded;
 mod engines;
 mod http;

@@ -105,6 +105,14 @@ impl BucketMap {
         self.0.get(run).map_or(0, |(_, cluster)| (*cluster).into())
     }
 
+    /// Returns each range of buckets with the position of its replica set, in order.
+    #[doc(hidden)]
+    pub fn ranges(&self) -> impl Iterator<Item = (std::ops::Range<u16>, usize)> {
+        let starts = std::iter::once(0).chain(self.0.iter().map(|(end, _)| *end));
+        let ranges = starts.zip(&self.0).map(|(start, (end, owner))| (start..*end, usize::from(*owner)));
+        ranges.filter(|(buckets, _)| !buckets.is_empty())
+    }
+
     /// Returns the number of buckets of each of the first `clusters` replica sets.
     pub fn sizes(&self, clusters: usize) -> Vec<u16> {
         let mut sizes = vec![0; clusters];

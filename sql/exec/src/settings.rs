@@ -92,6 +92,8 @@ pub struct Decoded {
     pub engine: String,
     /// `client_min_messages`.
     pub min_messages: Severity,
+    /// `cairn.report_shard_map`.
+    pub(crate) reports_shard_map: bool,
     /// `cairn.audit`.
     pub audit_level: AuditLevel,
     /// `cairn.executor`.
@@ -528,6 +530,7 @@ impl Decoded {
             keepalive: [0; 3],
             engine: "memtx".to_owned(),
             min_messages: Severity::Notice,
+            reports_shard_map: false,
             audit_level: AuditLevel::Off,
             executor: Executor::Auto,
             holds_snapshot: false,
@@ -585,6 +588,7 @@ impl Decoded {
             "tcp_keepalives_interval" => self.keepalive[1] = seconds(value),
             "tcp_keepalives_count" => self.keepalive[2] = seconds(value),
             "default_table_access_method" => self.engine = value.to_owned(),
+            "cairn.report_shard_map" => self.reports_shard_map = value == "on",
             "client_min_messages" => self.min_messages = value::severity(value),
             "role" => self.role = Some(value.to_owned()).filter(|role| role != "none"),
             "session_authorization" => self.login = Some(value.to_owned()),

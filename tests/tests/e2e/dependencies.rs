@@ -58,6 +58,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ),
     // The crates above the session reach exec, commands, plpgsql and distributed only through it.
     ("cairn-sql-wire", "sql-binder sql-protocol sql-session sql-types"),
+    ("cairn-sql-access", "base sql-session sql-types sql-wire"),
     // Plugins see only the SDK, and the host reaches the sandbox only through the SDK's traits.
     ("cairn-plugin", ""),
     ("cairn-plugin-wasm", "plugin sql-types"),
@@ -69,10 +70,14 @@ const ALLOWED: &[(&str, &str)] = &[
     ("cairn-example-audit-trigger", "plugin"),
     ("cairn-example-nightly-job", "plugin"),
     ("cairn-example-weather-cache", "plugin"),
-    ("cairn-redis", ""),
+    ("cairn-rdb", ""),
+    ("cairn-redis", "rdb sql-access"),
+    ("cairn-cql-protocol", "base sql-types"),
+    ("cairn-cql", "base cql-protocol sql-access sql-types"),
     ("cairn-config", ""),
     // The client sees a database only through the protocol.
     ("cairn-client", ""),
+    ("cairn-driver", ""),
     ("cairn-http", "client"),
     ("cairn-subscriber", "client"),
     ("cairn-kafka", "client subscriber"),
@@ -83,12 +88,12 @@ const ALLOWED: &[(&str, &str)] = &[
     (
         "cairn-node",
         "backup baked base client cluster config engine-api memtx sql-analytics sql-session sql-types sql-wire \
-         launcher plugin-host storage txn vinyl wal",
+         launcher plugin-host sql-access storage txn vinyl wal",
     ),
     (
         "cairn",
         "backup client cluster config congee dump http move node plugin plugin-host plugin-wasm redb redis shell sql-session \
-         sql-types",
+         cql sql-types",
     ),
     // The C library sees only the Rust library.
     ("cairn-c", "cairn"),
@@ -116,13 +121,13 @@ const ALLOWED: &[(&str, &str)] = &[
     (
         "cairn-fuzz-targets",
         "baked base config engine-api engine-testkit memtx sql-binder sql-catalog sql-parser sql-protocol \
-         sql-short sql-testkit sql-types txn wal",
+         cql-protocol rdb sql-short sql-testkit sql-types txn wal",
     ),
     // End-to-end tests see the server only as a client does.
     ("cairn-tests", "serial"),
 ];
 
-/// Heavy or replaceable dependencies, each with the only crate that may use it.
+/// Heavy or replaceable dependencies, each with the only crates that may use it.
 const OWNERS: &[(&str, &str)] = &[
     ("datafusion", "cairn-sql-analytics"),
     ("parquet", "cairn-sql-files"),
@@ -131,7 +136,8 @@ const OWNERS: &[(&str, &str)] = &[
     ("congee", "cairn-congee"),
     ("io-uring", "cairn-wal"),
     ("raft", "cairn-raft"),
-    ("hyper", "cairn-http"),
+    ("hyper", "cairn-http cairn-sql-analytics"),
+    ("tonic", "cairn-sql-analytics"),
     ("pgwire", "cairn-sql-wire"),
     ("wasmtime", "cairn-plugin-wasm"),
     ("mlua", "cairn-redis"),
@@ -169,9 +175,10 @@ fn heavy_dependencies_have_one_owner() {
     let metadata = MetadataCommand::new().no_deps().exec().expect("cargo metadata");
     for package in metadata.packages.iter().filter(|package| package.name.as_str() != "cairn-bench-suite") {
         for dependency in package.dependencies.iter().filter(|dependency| dependency.kind == DependencyKind::Normal) {
-            for (heavy, owner) in OWNERS {
+            for (heavy, owners) in OWNERS {
                 let theirs = dependency.name == *heavy || dependency.name.starts_with(&format!("{heavy}-"));
-                assert!(!theirs || package.name.as_str() == *owner, "{} depends on {}", package.name, dependency.name);
+                let is_owner = owners.split(' ').any(|owner| owner == package.name.as_str());
+                assert!(!theirs || is_owner, "{} depends on {}", package.name, dependency.name);
             }
         }
     }

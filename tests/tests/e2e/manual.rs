@@ -36,6 +36,7 @@ const PAGES: &[(&str, usize)] = &[
     ("docs/user/compatibility.md", 1),
     ("docs/user/configuration.md", 1),
     ("docs/user/console.md", 1),
+    ("docs/user/drivers.md", 0),
     ("docs/user/embedded.md", 0),
     ("docs/user/files.md", 1),
     ("docs/user/http.md", 2),
@@ -47,6 +48,7 @@ const PAGES: &[(&str, usize)] = &[
     ("docs/user/move.md", 0),
     ("docs/user/partitioning.md", 1),
     ("docs/user/picodata.md", 1),
+    ("docs/user/cql.md", 2),
     ("docs/user/plugins.md", 1),
     ("docs/user/publications.md", 1),
     ("docs/user/quotas.md", 1),
@@ -100,7 +102,8 @@ impl Terminal {
         let directory = tempfile::Builder::new().prefix("cairn-manual-").tempdir().expect("a temporary directory");
         let bin = directory.path().join("bin");
         fs::create_dir(&bin).expect("a new directory");
-        for (name, target) in [("cairn", binary()), ("psql", program("psql"))] {
+        let cqlsh = cairn_tests::tools::python().with_file_name("cqlsh");
+        for (name, target) in [("cairn", binary()), ("psql", program("psql")), ("cqlsh", cqlsh)] {
             // A program that is found through PATH needs no link.
             if let Ok(target) = target.canonicalize() {
                 std::os::unix::fs::symlink(target, bin.join(name)).expect("a new link");

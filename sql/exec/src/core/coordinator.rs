@@ -172,6 +172,11 @@ impl Core {
         Some((own.name.clone(), (own.core)()?))
     }
 
+    /// Returns whether this coordinator's thread has a shard that this instance does not lead.
+    pub(super) fn follows_own_shard(&self) -> bool {
+        self.coordinator.as_ref().is_some_and(|state| state.own_shard.is_some()) && self.own_shard().is_none()
+    }
+
     /// Waits until `shard`, a result of [`Self::own_shard`], has its Raft lease. Returns `false` if it no longer leads.
     pub async fn confirm_own_shard(&self, shard: &Rc<Core>) -> bool {
         let Some(own) = self.coordinator.as_ref().and_then(|state| state.own_shard.as_ref()) else { return false };

@@ -13,6 +13,7 @@ pub mod database;
 pub mod dirty_bytes;
 pub mod reader;
 pub mod replica_sets;
+pub(crate) mod shard_map;
 #[doc(hidden)]
 pub mod slots;
 pub mod standby;

@@ -33,7 +33,7 @@ use crate::execute::nested_calls::CALL_AS_ROLE;
 use crate::execute::offload::OffloadPolicy;
 use crate::functions::domains::Domains;
 use crate::functions::facts::LazyFacts;
-use crate::functions::locate::locate;
+use crate::functions::locate::{bucket, locate, shard_map};
 use crate::functions::sequences::SessionSequences;
 use crate::functions::set_config::{PendingSettings, SettingChange, SharedSettingChanges};
 use crate::functions::side_effects::SideEffects;
@@ -126,6 +126,8 @@ impl SessionHost<'_> {
                 SqlError::unsupported("pg_export_snapshot() outside a query or in a transaction in the past")
             }),
             "pg_sequence_last_value" => self.stored_value(caller, args),
+            "cairn_bucket" => bucket(self.catalog, context, args),
+            "cairn_shard_map" => shard_map(self.catalog, self.side_effects.activity.as_deref(), args),
             "cairn_locate" => locate(self.catalog, self.side_effects.activity.as_deref(), context, args),
             "pg_session_memory_usage" => Ok(self.side_effects.memory_usage(caller.non_superuser, args)),
             "pg_notify" => self.side_effects.notify(self.facts.settings().decoded().quotas.memory(self.memory), args),
@@ -431,6 +433,8 @@ impl Host for PoolHost {
                 }
                 Ok(Datum::text(canonical))
             }
+            "cairn_bucket" => bucket(&self.catalog, context, args),
+            "cairn_shard_map" => shard_map(&self.catalog, self.side_effects.activity.as_deref(), args),
             "cairn_locate" => locate(&self.catalog, self.side_effects.activity.as_deref(), context, args),
             "pg_session_memory_usage" => Ok(self.side_effects.memory_usage(caller.non_superuser, args)),
             "pg_notify" => self.side_effects.notify(self.memory.clone().if_limited(), args),

@@ -135,6 +135,12 @@ static DEFINITIONS: &[Definition] = &[
         "Selects the statements of a session that the audit log records.",
     )),
     setting(
+        "cairn.distribute_above_rows",
+        "10000",
+        Kind::Counted(None, -1, i32::MAX as i64),
+        "Runs a query in stages on the replica sets if it would fetch more rows.",
+    ),
+    setting(
         "cairn.executor",
         "auto",
         Kind::Enum(&["auto", "short", "analytics", "stepwise"]),
@@ -147,6 +153,7 @@ static DEFINITIONS: &[Definition] = &[
         "",
         "Shows cluster.commit_wait in milliseconds, or -1 for auto.",
     )),
+    setting("cairn.report_shard_map", "off", Kind::Bool, "Reports the shard map's version after each transaction."),
     setting(
         "cairn.single_shard",
         "off",

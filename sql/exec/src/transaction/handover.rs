@@ -118,7 +118,7 @@ pub fn can_leave_catalog_shard(backend: &Backend) -> bool {
         transaction: _, transaction_locks: _, remote_views: _, remote_routines: _, offloaded: _, binds_as_owner: _,
         expiring_table: _,
         // Each core has its own.
-        statistics: _, consecutive_reads: _, dispatcher: _, remote: _, mobility: _,
+        statistics: _, consecutive_reads: _, dispatcher: _, remote: _, mobility: _, defers_durability: _,
     } = backend;
     #[rustfmt::skip]
     let ConnectionScope {

@@ -26,8 +26,8 @@ use crate::bind::from::view::{bind_view_item, bind_view_query};
 use crate::bind::from::{make_scope_item, table_scope};
 use crate::bind::namespace::resolve_relation;
 use crate::bind::row_security::reads::SelectPlace;
-use crate::bind::row_security::restrict;
 use crate::bind::scope::{ScopeColumn, ScopeItem};
+use crate::security::restrict;
 use crate::tree::{Body, BoundCheck, Distinct, Expr, FromItem, Query, RelId};
 use cairn_sql_parser::ast::{self, Alias, Name, ObjectName, Statement, TableRefKind};
 

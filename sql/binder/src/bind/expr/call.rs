@@ -254,7 +254,10 @@ fn finish_call(
         Body::Set(..) => {
             check_set_returning_allowed(binder, pos)?;
             binder.record_volatility(found.volatility);
-            let args = if found.name == "cairn_locate" { locate_arguments(binder, args) } else { args };
+            if matches!(found.name, "cairn_locate" | "cairn_shard_map") {
+                (binder.flags.sessions, binder.flags.clusters) = (true, true);
+            }
+            let args = if found.name == "cairn_locate" { key_as_text(args) } else { args };
             let args = match replication::needs_slot_call(found) {
                 true => {
                     let name = Expr::Const(Datum::text(found.name), Type::plain(TypeId::TEXT));
@@ -285,14 +288,14 @@ fn finish_call(
             binder.flags.sessions |= found.name == "pg_blocking_pids";
             binder.flags.waits |=
                 matches!(found.name, "pg_blocking_pids" | "pg_cancel_backend" | "pg_terminate_backend");
+            let args = if found.name == "cairn_bucket" { key_as_text(args) } else { args };
             Ok(localized_call(binder, found, &args, ty)?.unwrap_or_else(|| call_or_constant(binder, found, args, ty)))
         }
     }
 }
 
-/// Passes the key of `cairn_locate` as text, because its types depend on the table, which may be a parameter.
-fn locate_arguments(binder: &mut Binder<'_>, args: Vec<Expr>) -> Vec<Expr> {
-    (binder.flags.sessions, binder.flags.clusters) = (true, true);
+/// Passes a distribution key as text, because its types depend on the table, which may be a parameter.
+fn key_as_text(args: Vec<Expr>) -> Vec<Expr> {
     let as_text = |(at, arg)| if at == 0 { arg } else { Expr::ViaText(Box::new(arg), Type::plain(TypeId::TEXT)) };
     args.into_iter().enumerate().map(as_text).collect()
 }
