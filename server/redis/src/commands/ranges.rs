@@ -42,18 +42,28 @@ impl Bound {
         })
     }
 
-    /// Counts the members before the position. Positions by name assume that all scores are equal.
+    /// Counts the members before the position.
     async fn rank(&self, db: &mut Keyspace, entry: &Entry) -> Result<i64> {
         match self {
             Self::Start => Ok(0),
             Self::End => Ok(entry.count),
             Self::Score { score, is_after } => entry.rank_of_score(db, *score, *is_after).await,
-            Self::BeforeName(name) => {
-                let score = entry.range(db, 0..1).await?.first().map_or(0.0, |first| first.score);
-                entry.rank(db, score, name).await
-            }
+            Self::BeforeName(name) => rank_of_name(db, entry, name).await,
         }
     }
+}
+
+/// Bisects the ranks. The result is meaningful if names ascend with them, as they do when all scores are equal.
+async fn rank_of_name(db: &mut Keyspace, entry: &Entry, name: &[u8]) -> Result<i64> {
+    let (mut low, mut high) = (0_i64, entry.count);
+    while low < high {
+        let middle = low.midpoint(high);
+        match entry.range(db, middle..middle + 1).await?.pop() {
+            Some(member) if member.name[..] < *name => low = middle + 1,
+            _ => high = middle,
+        }
+    }
+    Ok(low)
 }
 
 enum Bounds {
