@@ -7,21 +7,15 @@ use cairn_node::BoxError;
 use cairn_plugin_host::Package;
 use serde_json::Value;
 
-const TARGET: &str = "wasm32-wasip1";
-/// The target for a toolchain without [`TARGET`]. Its standard library has no output and no clock.
-const BARE_TARGET: &str = "wasm32-unknown-unknown";
-
-fn is_installed(target: &str, directory: &Path) -> bool {
-    let output =
-        Command::new("rustc").args(["--print", "target-libdir", "--target", target]).current_dir(directory).output();
-    output.is_ok_and(|output| Path::new(String::from_utf8_lossy(&output.stdout).trim()).is_dir())
-}
+const TARGET: &str = "wasm32-unknown-unknown";
+/// The target whose standard library has output and a clock. `CARGO_BUILD_TARGET` selects it.
+const WASI_TARGET: &str = "wasm32-wasip1";
 
 /// Builds the project and copies its library to the manifest's `component`. Returns false if there is no such field.
 pub(super) fn build(directory: &Path) -> Result<bool, BoxError> {
     let component = Package::component_path(directory).map_err(|error| error.fields().message.clone())?;
     let Some(component) = component else { return Ok(false) };
-    let target = [TARGET, BARE_TARGET].into_iter().find(|target| is_installed(target, directory)).unwrap_or(TARGET);
+    let target = if std::env::var("CARGO_BUILD_TARGET").as_deref() == Ok(WASI_TARGET) { WASI_TARGET } else { TARGET };
     let output = Command::new("cargo")
         .args(["build", "--release", "--lib", "--target", target, "--message-format", "json-render-diagnostics"])
         .current_dir(directory)
@@ -29,7 +23,7 @@ pub(super) fn build(directory: &Path) -> Result<bool, BoxError> {
         .output()
         .map_err(|error| format!("cannot run cargo: {error}. Install Rust, or pass --no-build"))?;
     if !output.status.success() {
-        return Err(format!("the build failed. If its target is missing, run: rustup target add {TARGET}").into());
+        return Err(format!("the build failed. If its target is missing, run: rustup target add {target}").into());
     }
     let messages =
         output.stdout.rsplit(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice::<Value>(line).ok());
