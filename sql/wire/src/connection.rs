@@ -130,14 +130,14 @@ pub async fn serve_accepted(
 
 #[inline(never)]
 fn login_future<'a>(
-    mut stream: Stream,
+    stream: Stream,
     listener: &'a ListenerContext,
     login: Login<'a>,
     report: &'a dyn Fn(&CancelFlag),
     link: Option<&'a Rc<CatalogLink>>,
 ) -> ErasedFuture<'a, Result<(), ConnectionError>> {
     Box::pin(async move {
-        let requester = direct::take_request(&mut stream).filter(|_| link.is_none());
+        let requester = direct::take_request(&stream).filter(|_| link.is_none());
         let Outcome::Session { buffered, client, registration } =
             handshake(stream, listener, &login, link.map(Rc::as_ref)).await?
         else {

@@ -1,11 +1,12 @@
 //! Session hand-over to a client on the same thread. The client logs in like any other. If this instance then runs the
 //! session on its primary core, the client receives the session itself instead of ReadyForQuery.
 
-use std::any::Any;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::io;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
-use std::{fmt, io};
 
 use cairn_sql_session::Session;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
@@ -23,27 +24,37 @@ pub struct GrantedSession {
     pub lease: Option<Rc<dyn LeaderLease>>,
 }
 
+thread_local! {
+    /// The requests by the address of their boxed pipe, because a [`Stream`] cannot be downcast. A pipe never leaves its
+    /// thread, and removes its entry when it is dropped.
+    static REQUESTS: RefCell<BTreeMap<usize, oneshot::Sender<GrantedSession>>> = const { RefCell::new(BTreeMap::new()) };
+}
+
 /// Wraps the server's end of a pipe. The receiver has the session, if any, before that end closes.
 pub fn request_session(pipe: DuplexStream) -> (Stream, oneshot::Receiver<GrantedSession>) {
-    let (sender, receiver) = oneshot::channel();
-    (Stream::Inside(Box::new(RequestingPipe { pipe, sender: Some(sender) })), receiver)
+    let (pipe, (sender, receiver)) = (Box::new(RequestingPipe { pipe }), oneshot::channel());
+    REQUESTS.with_borrow_mut(|requests| requests.insert(std::ptr::from_ref(&*pipe).addr(), sender));
+    (Stream::Inside(pipe), receiver)
 }
 
 /// Returns the channel of a stream that [`request_session`] has created.
-pub(crate) fn take_request(stream: &mut Stream) -> Option<oneshot::Sender<GrantedSession>> {
+pub(crate) fn take_request(stream: &Stream) -> Option<oneshot::Sender<GrantedSession>> {
     let Stream::Inside(pipe) = stream else { return None };
-    let pipe: &mut dyn Any = &mut **pipe;
-    pipe.downcast_mut::<RequestingPipe>()?.sender.take()
+    remove_request(std::ptr::from_ref(&**pipe).addr())
 }
 
+fn remove_request(address: usize) -> Option<oneshot::Sender<GrantedSession>> {
+    REQUESTS.try_with(|requests| requests.borrow_mut().remove(&address)).ok()?
+}
+
+#[derive(Debug)]
 struct RequestingPipe {
     pipe: DuplexStream,
-    sender: Option<oneshot::Sender<GrantedSession>>,
 }
 
-impl fmt::Debug for RequestingPipe {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&self.pipe, formatter)
+impl Drop for RequestingPipe {
+    fn drop(&mut self) {
+        remove_request(std::ptr::from_mut(self).addr());
     }
 }
 

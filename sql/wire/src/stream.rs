@@ -1,6 +1,5 @@
 //! A client's byte stream: TCP, a Unix socket, TLS over TCP, or an in-process pipe.
 
-use std::any::Any;
 use std::fmt;
 use std::io;
 use std::pin::Pin;
@@ -32,9 +31,9 @@ pub enum Stream {
 }
 
 /// The stream of an in-process client. See [`Stream::Inside`].
-pub trait Pipe: AsyncRead + AsyncWrite + Unpin + fmt::Debug + Any {}
+pub trait Pipe: AsyncRead + AsyncWrite + Unpin + fmt::Debug {}
 
-impl<T: AsyncRead + AsyncWrite + Unpin + fmt::Debug + Any> Pipe for T {}
+impl<T: AsyncRead + AsyncWrite + Unpin + fmt::Debug> Pipe for T {}
 
 /// A socket in transit to another core's runtime.
 #[derive(Debug)]
