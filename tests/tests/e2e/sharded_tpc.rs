@@ -72,7 +72,8 @@ fn orders(tiers: &Tiers) -> Vec<Vec<Vec<Option<String>>>> {
 
 /// Returns the results of TPC-H's queries.
 fn tpch_results(tiers: &Tiers) -> Vec<Vec<Vec<Option<String>>>> {
-    let mut client = warehouse(tiers);
+    let mut client = tiers.coordinator.connect();
+    load_tpch(&mut client, tiers.remote.len());
     let answer = |(number, text): (u8, String)| {
         let (answers, failure) = client.run(&text);
         assert_eq!(failure, None, "query {number} over {} replica sets", tiers.remote.len());
@@ -172,7 +173,7 @@ fn watch(port: u16, until: Instant) -> usize {
 
 /// Creates and loads TPC-H's tables in their own schema. `CAIRN_TPCH_PERMILLE` (2) sets the scale factor in
 /// thousandths.
-fn warehouse(tiers: &Tiers) -> Client {
+pub(crate) fn load_tpch(client: &mut Client, sets: usize) {
     fn rows(rows: impl Iterator<Item = impl Display>) -> String {
         rows.fold(String::new(), |mut text, row| {
             let row = row.to_string();
@@ -182,23 +183,24 @@ fn warehouse(tiers: &Tiers) -> Client {
     }
     let scale = number("CAIRN_TPCH_PERMILLE", 2) as f64 / 1e3;
     let benchmark = tpch::benchmark();
-    let mut client = tiers.coordinator.connect();
     client.ok("create schema reports; set search_path = reports");
-    client.ok(&sharded_schema(&benchmark.schema, benchmark.spread_by, tiers.remote.len()));
-    copy(&mut client, "region", &rows(RegionGenerator::new(scale, 1, 1).iter()));
-    copy(&mut client, "nation", &rows(NationGenerator::new(scale, 1, 1).iter()));
-    copy(&mut client, "supplier", &rows(SupplierGenerator::new(scale, 1, 1).iter()));
-    copy(&mut client, "customer", &rows(CustomerGenerator::new(scale, 1, 1).iter()));
-    copy(&mut client, "part", &rows(PartGenerator::new(scale, 1, 1).iter()));
+    client.ok(&sharded_schema(&benchmark.schema, benchmark.spread_by, sets));
+    copy(client, "region", &rows(RegionGenerator::new(scale, 1, 1).iter()));
+    copy(client, "nation", &rows(NationGenerator::new(scale, 1, 1).iter()));
+    copy(client, "supplier", &rows(SupplierGenerator::new(scale, 1, 1).iter()));
+    copy(client, "customer", &rows(CustomerGenerator::new(scale, 1, 1).iter()));
+    copy(client, "part", &rows(PartGenerator::new(scale, 1, 1).iter()));
     // With few suppliers, the generator repeats a supplier for a part.
     let mut known = BTreeSet::new();
     let offers = PartSuppGenerator::new(scale, 1, 1);
     let offers = offers.iter().filter(|offer| known.insert((offer.ps_partkey, offer.ps_suppkey)));
-    copy(&mut client, "partsupp", &rows(offers));
-    copy(&mut client, "orders", &rows(OrderGenerator::new(scale, 1, 1).iter()));
-    copy(&mut client, "lineitem", &rows(LineItemGenerator::new(scale, 1, 1).iter()));
+    copy(client, "partsupp", &rows(offers));
+    let parts = (scale * 50.0).ceil() as i32;
+    for part in 1..=parts {
+        copy(client, "orders", &rows(OrderGenerator::new(scale, part, parts).iter()));
+        copy(client, "lineitem", &rows(LineItemGenerator::new(scale, part, parts).iter()));
+    }
     client.ok(benchmark.indexes);
-    client
 }
 
 /// Queries over the tables `a`, `b` and `c`, which have the key (k, i) and a number x.

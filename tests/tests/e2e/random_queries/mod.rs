@@ -5,6 +5,7 @@
 //! `CAIRN_COMPARE_PORT`, the reference is PostgreSQL on that port, which `make compare` starts. PostgreSQL does not
 //! specify whether a query evaluates an expression that would fail, so a data exception is not counted as a difference.
 //! The statements of [`rewrites`], whose number `CAIRN_REWRITES` sets, have no such allowance.
+//! A query that takes longer than `CAIRN_TIMEOUT_MS` is not compared.
 
 mod expression;
 mod query;
@@ -13,7 +14,7 @@ mod tables;
 
 use std::fmt;
 
-use cairn_tests::{Answer, Client, ENGINES, Failure, Server, Tiers, number, seed};
+use cairn_tests::{Answer, Client, Cluster, ENGINES, Failure, Server, Tiers, number, seed};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
@@ -36,6 +37,15 @@ fn random_queries_agree_across_engines_and_executors() {
 fn random_queries_agree_on_sharded_tables() {
     let ways = [(ENGINES[0], "auto"), ("memtx DISTRIBUTED BY PRIMARY KEY IN TIER hot", "auto")];
     compare_many(&Tiers::sharded(&[]).coordinator, &ways, number("CAIRN_SPREAD_QUERIES", 150));
+}
+
+#[test]
+fn random_queries_agree_in_distributed_stages() {
+    let cluster = Cluster::with_coordinators(1, 4);
+    cluster.connect(0).ok("alter role current_user set cairn.distribute_above_rows = 0");
+    assert_eq!(cluster.connect(0).ok("show cairn.distribute_above_rows").value(), "0");
+    let ways = [(ENGINES[0], "auto"), ("memtx DISTRIBUTED BY PRIMARY KEY IN TIER hot", "auto")];
+    compare_many(&cluster.instances[0], &ways, number("CAIRN_SPREAD_QUERIES", 50));
 }
 
 #[test]
@@ -173,7 +183,7 @@ impl Subject {
         // Plans depend on row counts, which lag a large commit.
         client.ok("analyze");
         // Some queries are very large cross joins.
-        client.ok("set statement_timeout = '300ms'");
+        client.ok(&format!("set statement_timeout = {}", number("CAIRN_TIMEOUT_MS", 300)));
         Self { name, client, schema }
     }
 
