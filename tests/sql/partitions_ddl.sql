@@ -133,9 +133,11 @@ delete from p where v is null;
 alter table p alter column v set not null, alter column v set default 'd';
 alter table p1 alter column v drop not null;
 insert into p3 (id, key) values (2, 25) returning *;
+-- scan order
 alter table p add constraint small check (id < 15);
 alter table p add constraint small check (id < 15) not valid;
 insert into p2 values (16, 11);
+-- scan order
 alter table p validate constraint small;
 alter table p rename constraint small to little;
 select conrelid::regclass::text, convalidated from pg_constraint where conname = 'little' order by 1;
