@@ -63,6 +63,8 @@ impl RemoteSchema<'_> {
                 changed.push(Changed { was, is, old_parts, new_parts });
             }
         }
+        // A violation is then reported for the oldest partition that has one.
+        changed.sort_by_key(|table| table.is.oid);
         let mut changes = Changes::default();
         for kind in [PartKind::Reference, PartKind::Constraint, PartKind::Index] {
             changes.columns.extend(changed.iter().flat_map(|table| table.drops(before, kind)));

@@ -21,7 +21,7 @@ use cairn_sql_exec::failure::Failure;
 use cairn_sql_router::placement::TableLocation;
 use cairn_sql_router::sharding::{distribution_columns, encode_distribution_key, parameter_rows, set_for_values};
 use cairn_sql_short::distributed::UniqueKey;
-use cairn_sql_types::{Datum, SqlError, TypeId};
+use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
 use crate::constraints::cross_shard::{self, RowChange, TableConstraints};
 use crate::query::{partial, results};
@@ -59,14 +59,14 @@ pub(crate) async fn update_global_indexes(
             let found = backend.with_eval_context(|context| key.of_row(row, context))?;
             found.map(|found| Ok((found, distribution_key_of(table, row)?))).transpose()
         };
-        let mut gone = BTreeSet::new();
+        let mut old = BTreeSet::new();
         let mut new: BTreeMap<Vec<u8>, (Vec<u8>, &Vec<Datum>)> = BTreeMap::new();
         for change in changes {
             let (before, after) = (listed(backend, &change.before)?, listed(backend, &change.after)?);
             if before == after {
                 continue;
             }
-            gone.extend(before.map(|(key, _)| key));
+            old.extend(before);
             if let (Some((own, place)), Some(row)) = (after, &change.after)
                 && new.insert(own, (place, row)).is_some()
             {
@@ -74,8 +74,16 @@ pub(crate) async fn update_global_indexes(
                 return Err(backend.with_eval_context(|context| Err(key.duplicate(row, &catalog, context)))?);
             }
         }
-        let claimed = backend.remote_state.get_mut().reserved_keys.remove(index).unwrap_or_default();
-        gone.retain(|key| !claimed.contains(key));
+        let mut claimed = backend.remote_state.get_mut().reserved_keys.remove(index).unwrap_or_default();
+        old.retain(|(key, _)| !claimed.contains(key));
+        if table.index(key.oid()).is_some_and(|own| !own.called_routines().is_empty()) {
+            // An entry that these changes also add may not have been stored yet.
+            let is_stored = |(key, place): &GlobalIndexEntry| new.get(key).is_none_or(|(own, _)| own != place);
+            let stored = Vec::from_iter(old.extract_if(.., is_stored));
+            let others = Box::pin(delete_verified_entries(backend, table, *index, stored, deadline)).await?;
+            claimed.retain(|key| !others.contains(key));
+        }
+        let mut gone = BTreeSet::from_iter(old.into_iter().map(|(key, _)| key));
         // Release the keys that were reserved for rows that were not written.
         gone.extend(claimed.iter().filter(|key| !new.contains_key(*key)).cloned());
         delete_global_index_entries(backend, *index, gone.into_iter().collect(), deadline).await?;
@@ -108,6 +116,51 @@ pub(crate) async fn insert_global_index_entries(
         }
     }
     Ok(taken)
+}
+
+/// Deletes the entries of old rows from an index that calls a user's function. One that is wrongly declared IMMUTABLE
+/// may have given a row another key, for example in another time zone. That entry is found by the row's distribution
+/// key. Returns the keys of such entries.
+async fn delete_verified_entries(
+    backend: &mut Backend,
+    table: &Table,
+    index: Oid,
+    entries: Vec<GlobalIndexEntry>,
+    deadline: Option<Instant>,
+) -> Result<BTreeSet<Vec<u8>>, Failure> {
+    let bytes = |value: Datum| if let Datum::Bytea(bytes) = value { Some(bytes.to_vec()) } else { None };
+    let rows = entries.iter().map(|(key, place)| vec![key.clone(), place.clone()]).collect();
+    let text = |name: &str, rows| format!("DELETE FROM {name} WHERE (key, place) IN ({rows}) RETURNING key");
+    let deleted = query_global_index(backend, index, rows, text, &[TypeId::BYTEA], deadline).await?;
+    let deleted = BTreeSet::from_iter(deleted.into_iter().flatten().filter_map(bytes));
+    let missing = entries.into_iter().filter(|(key, _)| !deleted.contains(key));
+    let (places, mut others) = (Vec::from_iter(missing.map(|(_, place)| Datum::Bytea(place.into()))), BTreeSet::new());
+    if places.is_empty() {
+        return Ok(others);
+    }
+    let key = table.primary_key();
+    if key.is_empty() || !key.iter().all(|column| distribution_columns(table).contains(column)) {
+        let message = format!("a unique index of table \"{}\" has another key for a changed row", table.name);
+        return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .detail("A function of the index is declared IMMUTABLE, but its result has changed.")
+            .hint("Use the settings under which the row was written, or run REINDEX.")
+            .into());
+    }
+    let only_reads = std::mem::take(&mut backend.remote_state.get_mut().only_reads);
+    let index = cross_shard::lock_table_placement(backend, index, deadline).await?;
+    let name = backend.qualified_table_name(&index);
+    for places in places.chunks(BATCH_KEYS) {
+        let text = format!("DELETE FROM {name} WHERE place IN {} RETURNING key", parameter_rows(1, places.len(), 0));
+        let values = results::encode_values(backend, places.iter().map(|place| (TypeId::BYTEA, place)))?;
+        for set in &index.clusters {
+            let rows =
+                partial::collect_remote_rows(backend, set, (&text, &values), &[TypeId::BYTEA], usize::MAX, deadline)
+                    .await?;
+            others.extend(rows.into_iter().flatten().filter_map(bytes));
+        }
+    }
+    backend.remote_state.get_mut().only_reads = only_reads;
+    Ok(others)
 }
 
 /// Deletes keys from a global index.
