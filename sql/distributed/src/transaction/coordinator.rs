@@ -280,7 +280,11 @@ pub(crate) async fn commit_with_participants(backend: &mut Backend, client: &mut
     }
     backend.remote_state.get_mut().end_constraints();
     let done = match backend.remote_state.get().has_participants() {
-        true => commit_distributed(backend, client).await,
+        true => {
+            // Participants may learn only of a durable decision.
+            backend.defers_durability = false;
+            commit_distributed(backend, client).await
+        }
         false => control::commit_local(backend, client).await,
     };
     backend.remote_state.get_mut().end();
