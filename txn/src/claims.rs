@@ -9,7 +9,7 @@ use std::ops::Bound;
 use cairn_base::{SpaceId, Timestamp};
 use cairn_engine_api::KeyRange;
 
-use crate::locks::LockMode;
+use crate::locks::{LockMode, TableLockMode};
 use crate::readset::Read;
 use crate::record::RecordError;
 
@@ -151,7 +151,11 @@ fn cover(spans: &mut Vec<Span>) {
 }
 
 /// The stored form of a lock.
-pub(crate) type Claim = (SpaceId, LockMode, Vec<u8>);
+pub(crate) type Claim = (SpaceId, TableLockMode, Vec<u8>);
+
+/// Locks are stored in row lock modes. An entry in this space follows a lock whose mode is none of them, and has that
+/// mode as its key. Release 0.2.0 restores the entry as a lock that blocks nothing.
+const TABLE_MODE_SPACE: SpaceId = SpaceId(u32::MAX - 0xff);
 
 /// The stored form of a prepared transaction: its commit record without a timestamp, its locks and its reads.
 #[derive(Debug)]
@@ -168,11 +172,19 @@ impl<'a> Body<'a> {
         out.extend_from_slice(&[if self.prepared.is_some() { TIMED_VERSION } else { VERSION }, 0, 0, 0]);
         out.extend(self.prepared.iter().flat_map(|at| at.0.to_le_bytes()));
         put(&mut out, self.record);
-        out.extend_from_slice(&(self.locks.len() as u32).to_le_bytes());
-        for (space, mode, key) in &self.locks {
+        let is_table_only = |mode: TableLockMode| TableLockMode::from(mode.row_mode()) != mode;
+        let entries = self.locks.len() + self.locks.iter().filter(|(_, mode, _)| is_table_only(*mode)).count();
+        out.extend_from_slice(&(entries as u32).to_le_bytes());
+        let mut put_lock = |space: SpaceId, mode: LockMode, key: &[u8]| {
             out.extend_from_slice(&space.0.to_le_bytes());
-            out.push(*mode as u8);
+            out.push(mode as u8);
             put(&mut out, key);
+        };
+        for (space, mode, key) in &self.locks {
+            put_lock(*space, mode.row_mode(), key);
+            if is_table_only(*mode) {
+                put_lock(TABLE_MODE_SPACE, LockMode::KeyShare, &[*mode as u8]);
+            }
         }
         let spans = self.reads.spaces.values().map(Vec::len).sum::<usize>();
         out.extend_from_slice(&(spans as u32).to_le_bytes());
@@ -196,12 +208,17 @@ impl<'a> Body<'a> {
             version => return Err(RestoreError::Version(version)),
         };
         let record = input.sized()?;
-        let mut locks = Vec::new();
+        let mut locks: Vec<Claim> = Vec::new();
         for _ in 0..input.number()? {
             let space = SpaceId(input.number()?);
             let mode = usize::from(input.take(1)?[0]);
             let mode = *LockMode::ALL.get(mode).ok_or(RestoreError::Damaged(input.at))?;
-            locks.push((space, mode, input.sized()?.to_vec()));
+            match (input.sized()?, locks.last_mut()) {
+                (&[code], Some((_, exact, _))) if space == TABLE_MODE_SPACE => {
+                    *exact = *TableLockMode::ALL.get(usize::from(code)).ok_or(RestoreError::Damaged(input.at))?;
+                }
+                (key, _) => locks.push((space, mode.into(), key.to_vec())),
+            }
         }
         let mut reads = Watched::default();
         for _ in 0..input.number()? {
@@ -279,7 +296,7 @@ mod tests {
     #[test]
     fn a_body_is_read_as_it_was_written_and_damage_is_an_error() {
         let reads = watched(&[Read::Point(b"a"), Read::Range(KeyRange::from(b"k"))]);
-        let locks = vec![(T, LockMode::KeyShare, b"l".to_vec()), (T, LockMode::Update, b"m".to_vec())];
+        let locks = TableLockMode::ALL.map(|mode| (T, mode, b"l".to_vec())).to_vec();
         let bytes = Body { prepared: Some(Timestamp(7)), record: b"record", locks: locks.clone(), reads }.to_bytes();
         let body = Body::parse(&bytes).expect("own bytes");
         assert_eq!((body.record, body.locks), (&b"record"[..], locks));

@@ -67,7 +67,6 @@
 //! - There is no coordinator. In a distributed transaction, the caller [prepares](Shard::prepare) and
 //!   [decides](Shard::decide) each shard's part.
 //! - There is no lock escalation: each locked key costs about 200 bytes until the transaction ends.
-//! - Range reads cover whole rows: a scan by primary key depends on every column of the rows that it returns.
 //! - PostgreSQL's SSI accepts some schedules that backward validation rejects. There, a reader whose row was
 //!   overwritten can still be ordered before the writer; in Cairn it fails with 40001 if it also writes.
 //! - Engines store and garbage-collect the versions. [`Shard::watermark`] determines which they may remove.
@@ -122,6 +121,8 @@ pub use engines::Engines;
 pub use error::{Conflict, TxnError, WaitEdge};
 pub use event::Event;
 pub use fetch::ReadTask;
+#[doc(hidden)]
+pub use locks::TableLockMode;
 pub use locks::{Lock, LockMode, Ticket, TxnId, Wait};
 pub use mode::{Access, Isolation};
 pub use ports::{Applier, CommitLog, CommitLogError, NoApplier};
@@ -129,6 +130,8 @@ pub use read_watermark::{ReadWatermark, SnapshotGuard};
 #[doc(hidden)]
 pub use reader_transaction::{ReaderTransaction, TableLockKey};
 pub use readset::Read;
+#[doc(hidden)]
+pub use shard::TableLockTag;
 pub use shard::{
     BulkLoadBatch, BulkLoadDraft, Commit, Decision, Draft, Encoded, ExportedSnapshot, History, HistoryError,
     HistoryStatus, LargeRecordFile, PrepareDraft, PreparedAt, Proposal, ReadView, ReplayError, ReplicatedRecord,

@@ -418,6 +418,7 @@ impl Backend {
             self.count_rollback();
         }
         self.transaction.table_locks = None;
+        self.transaction.explicit_locks.clear();
         self.core.grantor.proxies.forget_session(self.process);
         self.core.sessions.unregister(self.process);
         self.core.backends.unregister(self.process);

@@ -19,6 +19,7 @@ use crate::functions::sequences::SessionSequences;
 use crate::functions::set_config::PendingSettings;
 use crate::time_travel::PastQueries;
 use crate::transaction::descriptors::Descriptors;
+use crate::transaction::explicit_locks::ExplicitLock;
 use crate::transaction::notify::PendingNotifications;
 use crate::transaction::state::Characteristics;
 use crate::transaction::table_locks::SessionLocks;
@@ -58,6 +59,8 @@ pub(crate) struct TransactionScope {
     pub(crate) pipeline_start: Option<i64>,
     /// On a coordinator, the tables that the transaction uses.
     pub(crate) table_locks: Option<SessionLocks>,
+    /// The ACCESS EXCLUSIVE requests of its `LOCK TABLE` statements.
+    pub(crate) explicit_locks: Vec<ExplicitLock>,
     /// The transaction's pending LISTEN, UNLISTEN and NOTIFY actions.
     pub(crate) pending_notifications: PendingNotifications,
     /// The characteristics for AND CHAIN after a failed block's transaction was aborted. `None` means the defaults.

@@ -386,16 +386,25 @@ impl CopyFormat {
     }
 }
 
-/// The table lock modes to which PostgreSQL's eight modes are mapped. Reads and writes take a shared lock, and DDL
-/// takes an exclusive one.
+/// The modes of LOCK TABLE.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TableLock {
-    /// ACCESS SHARE, ROW SHARE and ROW EXCLUSIVE.
+    /// ACCESS SHARE
     Shared,
-    /// SHARE UPDATE EXCLUSIVE: compatible with shared locks, but not with itself.
+    /// SHARE UPDATE EXCLUSIVE
     OneAtATime,
-    /// SHARE and all stronger modes.
+    /// ACCESS EXCLUSIVE
     Exclusive,
+    /// ROW SHARE
+    RowShare,
+    /// ROW EXCLUSIVE
+    RowExclusive,
+    /// SHARE
+    Share,
+    /// SHARE ROW EXCLUSIVE
+    ShareRowExclusive,
+    /// EXCLUSIVE
+    ExclusiveExceptReads,
 }
 
 /// Joins the values of SET into one string.

@@ -22,7 +22,7 @@ use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate;
 use cairn_sql_exec::transaction::state::{self, TransactionState};
-use cairn_sql_exec::transaction::{in_doubt, locks};
+use cairn_sql_exec::transaction::{explicit_locks, in_doubt, locks};
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::Access;
 
@@ -123,7 +123,10 @@ async fn run_data_statement(
 ) -> Result<Completed, Failure> {
     let is_remote = backend.accesses_remote_tables(&prepared);
     let is_autocommit = options.alone && matches!(backend.state, TransactionState::Idle);
-    let is_autocommit_read = is_autocommit && is_plain_read(&prepared) && !is_remote;
+    let is_autocommit_read = is_autocommit
+        && is_plain_read(&prepared)
+        && !is_remote
+        && !explicit_locks::may_block(&backend.core, backend.database.oid, &prepared);
     if in_doubt::has_in_doubt_transactions(backend) && matches!(backend.state, TransactionState::Idle) {
         // Resolve in-doubt transactions first, or they would commit after this transaction's snapshot.
         in_doubt::wait_for_in_doubt_writes(backend, &prepared, backend.statement_deadline()).await?;

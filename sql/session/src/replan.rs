@@ -2,7 +2,6 @@
 
 use std::rc::Rc;
 
-use cairn_sql_catalog::spaces::table_lock_key;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::Client;
 use cairn_sql_exec::core::activity;
@@ -13,10 +12,9 @@ use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate::{self, same_columns};
 use cairn_sql_exec::plan::{pool_bind, prepare};
 use cairn_sql_exec::transaction::state::TransactionState;
-use cairn_sql_exec::transaction::{in_doubt, locks};
+use cairn_sql_exec::transaction::{explicit_locks, in_doubt, locks};
 use cairn_sql_parser::parse;
 use cairn_sql_types::{SqlError, TypeId};
-use cairn_txn::LockMode;
 
 use crate::dispatch;
 use crate::portal::NamedStatement;
@@ -69,6 +67,7 @@ pub(crate) fn would_wait_for_ddl(backend: &mut Backend, prepared: &Prepared) -> 
     }
     let is_autocommit_read = matches!(backend.state, TransactionState::Idle)
         && is_plain_read(prepared)
+        && !explicit_locks::may_block(&backend.core, backend.database.oid, prepared)
         && !backend.accesses_remote_tables(prepared);
     if is_autocommit_read
         && !prepared.escalation_backoff.is_active()
@@ -79,8 +78,7 @@ pub(crate) fn would_wait_for_ddl(backend: &mut Backend, prepared: &Prepared) -> 
     }
     let (txn, objects) =
         (backend.state.active_ref().map(|active| &active.txn), backend.database.catalog_spaces.objects);
-    let mut keys = prepared.tables().iter().map(|used| table_lock_key(used.table));
-    backend.core.with_shard(|shard| keys.any(|key| shard.would_wait(txn, objects, &key, LockMode::KeyShare)))
+    backend.core.with_shard(|shard| locks::would_wait(shard, txn, objects, prepared))
 }
 
 /// Locks a statement's tables until the transaction ends, which outside a block is at the next Sync. Returns the

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::time::Instant;
 
+use cairn_sql_binder::remote::explained_text;
 use cairn_sql_binder::tree::{Expr, Statement as Bound};
 use cairn_sql_binder::utility::{Discard, TableLock, TransactionModes, Utility};
 use cairn_sql_commands::ddl::apply;
@@ -17,7 +18,7 @@ use cairn_sql_exec::execute::sinks;
 use cairn_sql_exec::execute::statements::{self, Completed, ResultOptions};
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
-use cairn_sql_exec::plan::{pool_bind, revalidate, statistics};
+use cairn_sql_exec::plan::{pool_bind, prepare, revalidate, statistics};
 use cairn_sql_exec::settings::assign::{self, join_set_values};
 use cairn_sql_exec::settings::table::Definition;
 use cairn_sql_exec::settings::value;
@@ -27,7 +28,7 @@ use cairn_sql_exec::transaction::state::isolation_name;
 use cairn_sql_exec::transaction::{control, deferred, locks, savepoint, snapshot, temp_objects, two_phase};
 use cairn_sql_plpgsql::{call, interpreter};
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
-use cairn_txn::{Decision, LockMode, Wait};
+use cairn_txn::{Decision, TableLockMode, Wait};
 
 use crate::local::moving;
 use crate::portal::{self, NamedStatement, check_param_domain};
@@ -175,6 +176,17 @@ pub(crate) async fn run_utility(
         Utility::Deallocate(name) => return run_deallocate(backend, name.as_deref()),
         Utility::Discard(what) => return run_discard(backend, *what, options, deadline, client).await,
         Utility::Copy(_) => return copy::run_copy(backend, &prepared, params, deadline, client).await,
+        Utility::Explain { statement, .. }
+            if let Bound::Utility(inner) = &**statement
+                && let Utility::Execute { name, args, positions } = &**inner =>
+        {
+            let values = evaluate_execute_arguments(backend, name, args, positions, params)?;
+            let named = portal::find_statement(backend, name)?.prepared.borrow().clone();
+            let command = prepared.text.strip_suffix(explained_text(&prepared.text)?).unwrap_or_default();
+            let text = format!("{command}{}", named.text);
+            let explained = prepare::prepare_one(backend, &text, &revalidate::params_of(&named))?;
+            return explain::run_explain(backend, &explained, &values, options, deadline, client).await;
+        }
         Utility::Explain { .. } => {
             return explain::run_explain(backend, &prepared, params, options, deadline, client).await;
         }
@@ -509,9 +521,14 @@ async fn run_lock_table(
     backend.begin_statement()?;
     let wait = if nowait { Wait::NoWait } else { Wait::Wait };
     let mode = match mode {
-        TableLock::Shared => LockMode::KeyShare,
-        TableLock::OneAtATime => LockMode::NoKeyUpdate,
-        TableLock::Exclusive => LockMode::Update,
+        TableLock::Shared => TableLockMode::AccessShare,
+        TableLock::RowShare => TableLockMode::RowShare,
+        TableLock::RowExclusive => TableLockMode::RowExclusive,
+        TableLock::OneAtATime => TableLockMode::ShareUpdateExclusive,
+        TableLock::Share => TableLockMode::Share,
+        TableLock::ShareRowExclusive => TableLockMode::ShareRowExclusive,
+        TableLock::ExclusiveExceptReads => TableLockMode::Exclusive,
+        TableLock::Exclusive => TableLockMode::AccessExclusive,
     };
     // Rebind after a wait, because a name may then mean another table.
     loop {
@@ -519,10 +536,10 @@ async fn run_lock_table(
         let Some(Bound::Utility(utility)) = prepared.statement() else { unreachable!("called for LOCK TABLE") };
         let Utility::LockTable { tables, .. } = &**utility else { unreachable!("called for LOCK TABLE") };
         for table in tables {
-            locks::lock_table_in_mode(backend, table.oid, mode, wait, deadline, Backend::restart_statement).await?;
+            locks::lock_table_explicitly(backend, table.oid, mode, wait, deadline).await?;
         }
         if revalidate::is_plan_current(backend, &prepared) {
-            if mode == LockMode::Update {
+            if mode.is_strong() {
                 Box::pin(coordinator::wait_for_one_phase_commits(backend, tables, deadline)).await?;
             }
             if backend.settings.custom().contains(&(ALL_ROWS_SETTING, "on")) {

@@ -313,3 +313,16 @@ fn random_interleavings_commit_exactly_the_blocks_with_current_reads() {
     }
     assert_eq!(db.admin.ok("select n from t order by id").text(), rows.map(|n| n.to_string()).join(";"));
 }
+
+#[test]
+fn an_autocommit_read_waits_only_for_an_explicit_access_exclusive_lock() {
+    let mut db = Fixture::new();
+    let (mut reader, mut locker) = (db.reader(), db.server.connect());
+    locker.ok("begin; lock table t in exclusive mode; create index on t (n)");
+    assert_eq!(reader.ok(FIRST).value(), "0");
+    locker.ok("lock table t; update t set n = 5");
+    reader.ask(FIRST);
+    db.admin.until_blocked(reader.key);
+    locker.ok("commit");
+    assert_eq!(reader.outcome(), "ok");
+}

@@ -3,77 +3,83 @@
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 
-use super::mode::{LockMode, TxnId};
+use super::mode::TxnId;
+use super::table_mode::TableLockMode;
 
 /// The number of holders above which a map is faster.
 const FEW: usize = 8;
 
 #[derive(Debug, Default)]
 pub(super) struct Holders {
-    few: SmallVec<[(TxnId, LockMode); 2]>,
-    many: Option<Box<FxHashMap<TxnId, LockMode>>>,
+    few: SmallVec<[(TxnId, TableLockMode); 2]>,
+    many: Option<Box<Many>>,
+}
+
+#[derive(Debug, Default)]
+struct Many {
+    modes: FxHashMap<TxnId, TableLockMode>,
     /// The number of holders in each mode.
-    counts: [u32; 4],
+    counts: [u32; 8],
 }
 
 impl Holders {
     pub(super) fn is_empty(&self) -> bool {
-        self.counts == [0; 4]
+        self.many.as_ref().map_or(self.few.is_empty(), |many| many.modes.is_empty())
     }
 
-    pub(super) fn mode_of(&self, txn: TxnId) -> Option<LockMode> {
+    pub(super) fn mode_of(&self, txn: TxnId) -> Option<TableLockMode> {
         match &self.many {
-            Some(map) => map.get(&txn).copied(),
+            Some(many) => many.modes.get(&txn).copied(),
             None => self.few.iter().find(|(holder, _)| *holder == txn).map(|(_, mode)| *mode),
         }
     }
 
     /// Sets the mode that `txn` holds. `None` removes it.
-    pub(super) fn set(&mut self, txn: TxnId, mode: Option<LockMode>) {
-        let before = match &mut self.many {
-            Some(map) => match mode {
-                Some(mode) => map.insert(txn, mode),
-                None => map.remove(&txn),
-            },
-            None => self.set_few(txn, mode),
+    pub(super) fn set(&mut self, txn: TxnId, mode: Option<TableLockMode>) {
+        if let Some(many) = &mut self.many {
+            return many.set(txn, mode);
+        }
+        match (self.few.iter().position(|(holder, _)| *holder == txn), mode) {
+            (Some(slot), Some(mode)) => self.few[slot].1 = mode,
+            (Some(slot), None) => _ = self.few.swap_remove(slot),
+            (None, Some(mode)) if self.few.len() < FEW => self.few.push((txn, mode)),
+            (None, Some(mode)) => {
+                let many = self.many.insert(Box::default());
+                self.few.drain(..).chain([(txn, mode)]).for_each(|(txn, mode)| many.set(txn, Some(mode)));
+            }
+            (None, None) => {}
+        }
+    }
+
+    /// Returns whether another holder conflicts with `wanted`. `own` is the mode that the requester already holds.
+    pub(super) fn block(&self, wanted: TableLockMode, own: Option<TableLockMode>) -> bool {
+        let count: u32 = match &self.many {
+            Some(many) => {
+                let conflicting = TableLockMode::ALL.into_iter().filter(|mode| wanted.conflicts(*mode));
+                conflicting.map(|mode| many.counts[mode as usize]).sum()
+            }
+            None => self.few.iter().map(|(_, mode)| u32::from(wanted.conflicts(*mode))).sum(),
+        };
+        count > u32::from(own.is_some_and(|own| wanted.conflicts(own)))
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (TxnId, TableLockMode)> {
+        let many = self.many.iter().flat_map(|many| many.modes.iter()).map(|(txn, mode)| (*txn, *mode));
+        self.few.iter().copied().chain(many)
+    }
+}
+
+impl Many {
+    fn set(&mut self, txn: TxnId, mode: Option<TableLockMode>) {
+        let before = match mode {
+            Some(mode) => self.modes.insert(txn, mode),
+            None => self.modes.remove(&txn),
         };
         if let Some(before) = before {
             self.counts[before as usize] -= 1;
         }
         if let Some(mode) = mode {
             self.counts[mode as usize] += 1;
-        }
-        self.grow();
-    }
-
-    /// Returns whether another holder conflicts with `wanted`. `own` is the mode that the requester already holds.
-    pub(super) fn block(&self, wanted: LockMode, own: Option<LockMode>) -> bool {
-        let conflicting = LockMode::ALL.into_iter().filter(|mode| mode.conflicts(wanted));
-        let count: u32 = conflicting.map(|mode| self.counts[mode as usize]).sum();
-        count > u32::from(own.is_some_and(|own| own.conflicts(wanted)))
-    }
-
-    pub(super) fn iter(&self) -> impl Iterator<Item = (TxnId, LockMode)> {
-        let many = self.many.iter().flat_map(|map| map.iter()).map(|(txn, mode)| (*txn, *mode));
-        self.few.iter().copied().chain(many)
-    }
-
-    fn set_few(&mut self, txn: TxnId, mode: Option<LockMode>) -> Option<LockMode> {
-        let found = self.few.iter().position(|(holder, _)| *holder == txn);
-        match (found, mode) {
-            (Some(slot), Some(mode)) => Some(std::mem::replace(&mut self.few[slot].1, mode)),
-            (Some(slot), None) => Some(self.few.swap_remove(slot).1),
-            (None, Some(mode)) => {
-                self.few.push((txn, mode));
-                None
-            }
-            (None, None) => None,
-        }
-    }
-
-    fn grow(&mut self) {
-        if self.many.is_none() && self.few.len() > FEW {
-            self.many = Some(Box::new(self.few.drain(..).collect()));
         }
     }
 }

@@ -10,6 +10,7 @@ use super::idle::Idle;
 use super::index::Index;
 use super::mode::{LockMode, Ticket, TxnId, Wait};
 use super::queue::{Entry, Waiter};
+use super::table_mode::{RequestMode, TableLockMode};
 use crate::blocks::Blocks;
 use crate::error::WaitEdge;
 use crate::event::Event;
@@ -41,10 +42,10 @@ pub(crate) struct LockManager {
 
 /// A lock request.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Request<'a> {
+pub(crate) struct Request<'a, M> {
     pub(crate) space: SpaceId,
     pub(crate) key: &'a [u8],
-    pub(crate) mode: LockMode,
+    pub(crate) mode: M,
     pub(crate) wait: Wait,
     /// The deadline of the wait, in monotonic nanoseconds.
     pub(crate) deadline: Option<u64>,
@@ -80,14 +81,14 @@ pub(crate) struct HeldLocks {
 struct Held {
     slot: u32,
     /// The mode held before an upgrade, or `None` for a new lock.
-    before: Option<LockMode>,
+    before: Option<TableLockMode>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Waiting {
     slot: u32,
     ticket: Ticket,
-    mode: LockMode,
+    mode: TableLockMode,
     deadline: Option<u64>,
     has_short_timeout: bool,
 }
@@ -112,7 +113,12 @@ impl HeldLocks {
 
 impl LockManager {
     /// Requests a lock. Repeating the pending request retains its queue position; any other request cancels it.
-    pub(crate) fn acquire(&mut self, held: &mut HeldLocks, request: Request<'_>, events: &mut Vec<Event>) -> Acquired {
+    pub(crate) fn acquire<M: RequestMode>(
+        &mut self,
+        held: &mut HeldLocks,
+        request: Request<'_, M>,
+        events: &mut Vec<Event>,
+    ) -> Acquired {
         self.settle(held);
         if let Some(ticket) = held.pending {
             if self.waits_for(held.txn, &request) {
@@ -123,12 +129,13 @@ impl LockManager {
         let slot = self.slot(request.space, request.key);
         let entry = self.entry(slot);
         let own = entry.holders.mode_of(held.txn);
-        if own.is_some_and(|own| own >= request.mode) {
+        let mode = mode_after(own, request.mode);
+        if own == Some(mode) {
             let fresh = held.arrived.take_if(|arrived| *arrived == slot).is_some();
             return if fresh { Acquired::Now } else { Acquired::Before };
         }
-        if entry.free_for(request.mode, own) {
-            entry.holders.set(held.txn, Some(request.mode));
+        if entry.free_for(mode, own, M::IS_TABLE) {
+            entry.holders.set(held.txn, Some(mode));
             held.log.push(Held { slot, before: own });
             return Acquired::Now;
         }
@@ -156,16 +163,27 @@ impl LockManager {
 
     /// Returns the mode in which the transaction holds a lock on a key.
     pub(crate) fn mode_of(&self, txn: TxnId, space: SpaceId, key: &[u8]) -> Option<LockMode> {
+        self.table_mode_of(txn, space, key).map(TableLockMode::row_mode)
+    }
+
+    /// Returns the mode that the transaction waits for.
+    pub(crate) fn awaited_mode(&self, txn: TxnId) -> Option<TableLockMode> {
+        self.waiting.get(&txn).map(|waiting| waiting.mode)
+    }
+
+    /// Like [`Self::mode_of`], for a table lock.
+    pub(crate) fn table_mode_of(&self, txn: TxnId, space: SpaceId, key: &[u8]) -> Option<TableLockMode> {
         let slot = self.index.find(hash(space, key), |slot| self.is_at(*slot, space, key))?;
         self.entries.get(slot as usize).as_ref()?.holders.mode_of(txn)
     }
 
     /// Returns whether `txn`, or a new transaction if it is `None`, would have to wait for this lock.
-    pub(crate) fn would_wait(&self, txn: Option<TxnId>, space: SpaceId, key: &[u8], mode: LockMode) -> bool {
+    pub(crate) fn would_wait<M: RequestMode>(&self, txn: Option<TxnId>, space: SpaceId, key: &[u8], mode: M) -> bool {
         let slot = self.index.find(hash(space, key), |slot| self.is_at(*slot, space, key));
         let Some(entry) = slot.and_then(|slot| self.entries.get(slot as usize).as_ref()) else { return false };
         let own = txn.and_then(|txn| entry.holders.mode_of(txn));
-        own.is_none_or(|own| own < mode) && !entry.free_for(mode, own)
+        let mode = mode_after(own, mode);
+        own != Some(mode) && !entry.free_for(mode, own, M::IS_TABLE)
     }
 
     /// Returns the flag with which the holder of a lock records that it has deleted the key.
@@ -191,7 +209,7 @@ impl LockManager {
         &'a self,
         held: &'a HeldLocks,
         mark: usize,
-    ) -> impl Iterator<Item = (SpaceId, &'a [u8], LockMode)> {
+    ) -> impl Iterator<Item = (SpaceId, &'a [u8], TableLockMode)> {
         held.log.iter_from(mark).filter_map(|taken| {
             let entry = self.entries.get(taken.slot as usize).as_ref()?;
             Some((entry.space, entry.key.as_slice(), entry.holders.mode_of(held.txn)?))
@@ -257,35 +275,54 @@ impl LockManager {
         entries.filter(|entry| entry.is_idle()).count()
     }
 
-    fn enqueue(
+    fn enqueue<M: RequestMode>(
         &mut self,
         held: &mut HeldLocks,
         slot: u32,
-        own: Option<LockMode>,
-        request: Request<'_>,
+        own: Option<TableLockMode>,
+        request: Request<'_, M>,
         events: &mut Vec<Event>,
     ) -> Acquired {
         self.last_ticket += 1;
         let ticket = Ticket(self.last_ticket);
-        let Request { mode, deadline, .. } = request;
-        self.entry(slot).enqueue(Waiter { txn: held.txn, ticket, mode, upgrade: own.is_some() });
+        let (mode, deadline) = (mode_after(own, request.mode), request.deadline);
+        self.entry(slot).enqueue(Waiter { txn: held.txn, ticket, mode, upgrade: own.is_some(), is_table: M::IS_TABLE });
         let has_short_timeout = held.has_short_timeout;
         self.waiting.insert(held.txn, Waiting { slot, ticket, mode, deadline, has_short_timeout });
         self.tickets.insert(ticket, held.txn);
         self.deadlines.extend(deadline.map(|deadline| (deadline, ticket)));
         let searches = self.is_waited_for(held) && !fault!(NoDeadlockSearch);
-        // A waiter whose lock timeout is shorter than `deadlock_timeout` is not part of a deadlock, as in PostgreSQL,
-        // unless it completes the cycle itself.
-        let gives_up = |txn| txn != held.txn && self.waiting.get(&txn).is_some_and(|waiting| waiting.has_short_timeout);
-        let blockers = |txn| if gives_up(txn) { Vec::new() } else { self.blockers(txn) };
-        let cycle = searches.then(|| graph::cycle(held.txn, blockers));
-        if let Some(cycle) = cycle.flatten() {
-            let edges = self.describe(&cycle);
-            self.cancel(ticket, events);
-            return Acquired::Deadlock(edges);
+        while searches && let Some(cycle) = self.cycle_through(held.txn) {
+            if M::IS_TABLE && !self.entry(slot).holders.block(mode, own) {
+                self.entry(slot).holders.set(held.txn, Some(mode));
+                held.log.push(Held { slot, before: own });
+                self.cancel(ticket, events);
+                return Acquired::Now;
+            }
+            if !cycle.iter().any(|txn| self.grant_out_of_turn(*txn, events)) {
+                let edges = self.describe(&cycle);
+                self.cancel(ticket, events);
+                return Acquired::Deadlock(edges);
+            }
         }
         held.pending = Some(ticket);
         Acquired::Queued(ticket)
+    }
+
+    fn cycle_through(&self, start: TxnId) -> Option<Vec<TxnId>> {
+        // A waiter whose lock timeout is shorter than `deadlock_timeout` is not part of a deadlock, as in PostgreSQL,
+        // unless it completes the cycle itself.
+        let gives_up = |txn| txn != start && self.waiting.get(&txn).is_some_and(|waiting| waiting.has_short_timeout);
+        graph::cycle(start, |txn| if gives_up(txn) { Vec::new() } else { self.blockers(txn) })
+    }
+
+    /// Grants a waiter's table lock if only other waiters block it. Returns whether it did.
+    fn grant_out_of_turn(&mut self, txn: TxnId, events: &mut Vec<Event>) -> bool {
+        let slot = self.waiting[&txn].slot;
+        if self.entry(slot).promote(txn) {
+            self.grant(slot, events);
+        }
+        !self.waiting.contains_key(&txn)
     }
 
     /// Returns whether any transaction could be waiting for this one. Usually none is, and then there can be no cycle.
@@ -298,8 +335,13 @@ impl LockManager {
     pub(crate) fn seen(&self, each: impl Fn(SpaceId) -> bool) -> SeenLocks {
         let mut seen = SeenLocks::default();
         for entry in self.entries.iter_from(0).flatten() {
-            let lock =
-                |txn, mode, granted| SeenLock { txn, space: entry.space, key: entry.key.to_vec(), mode, granted };
+            let lock = |txn, mode: TableLockMode, granted| SeenLock {
+                txn,
+                space: entry.space,
+                key: entry.key.to_vec(),
+                mode: mode.row_mode(),
+                granted,
+            };
             let held = entry.holders.iter();
             match each(entry.space) {
                 true => seen.each.extend(held.map(|(txn, mode)| lock(txn, mode, true))),
@@ -328,15 +370,16 @@ impl LockManager {
             let waiting = self.waiting[txn];
             let entry = self.entries.get(waiting.slot as usize).as_ref().expect("waiters keep their entry");
             let (space, key) = (entry.space, entry.key.to_vec());
-            WaitEdge { waiter: *txn, mode: waiting.mode, space, key, holder: cycle[(at + 1) % cycle.len()] }
+            WaitEdge { waiter: *txn, mode: waiting.mode.row_mode(), space, key, holder: cycle[(at + 1) % cycle.len()] }
         };
         cycle.iter().enumerate().map(edge).collect()
     }
 
-    fn waits_for(&self, txn: TxnId, request: &Request<'_>) -> bool {
+    fn waits_for(&self, txn: TxnId, request: &Request<'_, impl RequestMode>) -> bool {
         let waiting = self.waiting.get(&txn);
-        waiting
-            .is_some_and(|waiting| waiting.mode >= request.mode && self.is_at(waiting.slot, request.space, request.key))
+        waiting.is_some_and(|waiting| {
+            waiting.mode.covers(request.mode.into()) && self.is_at(waiting.slot, request.space, request.key)
+        })
     }
 
     fn cancel_pending(&mut self, held: &mut HeldLocks, events: &mut Vec<Event>) {
@@ -417,4 +460,11 @@ impl LockManager {
     fn entry(&mut self, slot: u32) -> &mut Entry {
         self.entries.get_mut(slot as usize).as_mut().expect("slots in use have an entry")
     }
+}
+
+/// Returns the mode that a transaction which holds `own` has once its request is granted.
+#[inline]
+fn mode_after(own: Option<TableLockMode>, requested: impl RequestMode) -> TableLockMode {
+    let requested: TableLockMode = requested.into();
+    own.map_or(requested, |own| own.union(requested))
 }

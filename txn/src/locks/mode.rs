@@ -10,13 +10,13 @@
 /// | `Update`      | x        | x     | x           | x      |
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum LockMode {
-    /// Taken by `FOR KEY SHARE`, by foreign key checks, and by every statement on the tables it uses.
+    /// Taken by `FOR KEY SHARE` and by foreign key checks.
     KeyShare,
     /// Taken by `FOR SHARE`.
     Share,
     /// Taken by `FOR NO KEY UPDATE`, and by an UPDATE that does not change the key.
     NoKeyUpdate,
-    /// Taken by `FOR UPDATE`, by DELETE, by an UPDATE of a key, and by DDL on its table.
+    /// Taken by `FOR UPDATE`, by DELETE, and by an UPDATE of a key.
     Update,
 }
 

@@ -6,7 +6,8 @@ use std::collections::VecDeque;
 use cairn_base::{SpaceId, fault};
 
 use super::holders::Holders;
-use super::mode::{LockMode, Ticket, TxnId};
+use super::mode::{Ticket, TxnId};
+use super::table_mode::TableLockMode;
 use crate::bounds::KeyBuf;
 
 /// The lock of one key.
@@ -28,9 +29,10 @@ pub(super) struct Entry {
 pub(super) struct Waiter {
     pub(super) txn: TxnId,
     pub(super) ticket: Ticket,
-    pub(super) mode: LockMode,
-    /// Whether the transaction already holds a weaker lock. An upgrade goes to the front and waits only for holders.
+    pub(super) mode: TableLockMode,
+    /// Whether the transaction already holds a weaker lock.
     pub(super) upgrade: bool,
+    pub(super) is_table: bool,
 }
 
 impl Entry {
@@ -52,21 +54,36 @@ impl Entry {
     }
 
     /// Returns whether `mode` can be granted immediately to a transaction that holds `own`.
-    pub(super) fn free_for(&self, mode: LockMode, own: Option<LockMode>) -> bool {
+    pub(super) fn free_for(&self, mode: TableLockMode, own: Option<TableLockMode>, is_table: bool) -> bool {
         if fault!(TwoHolders) {
             return true;
         }
-        let queue_blocks = || own.is_none() && self.queue.iter().any(|waiter| waiter.mode.conflicts(mode));
-        !self.holders.block(mode, own) && !queue_blocks()
+        let skips_queue = self.queue.is_empty() || (own.is_some() && !is_table);
+        let queue_blocks = || self.queue.range(..self.position(own, is_table)).any(|ahead| ahead.mode.conflicts(mode));
+        !self.holders.block(mode, own) && (skips_queue || !queue_blocks())
+    }
+
+    /// Returns where a transaction that holds `own` enters the queue.
+    fn position(&self, own: Option<TableLockMode>, is_table: bool) -> usize {
+        match own {
+            None => self.queue.len(),
+            Some(own) if is_table => self.queue.iter().take_while(|other| !other.mode.conflicts(own)).count(),
+            Some(_) => self.queue.iter().take_while(|other| other.upgrade).count(),
+        }
     }
 
     pub(super) fn enqueue(&mut self, waiter: Waiter) {
-        if waiter.upgrade {
-            let upgrades = self.queue.iter().take_while(|other| other.upgrade).count();
-            self.queue.insert(upgrades, waiter);
-        } else {
-            self.queue.push_back(waiter);
-        }
+        let position = self.position(self.holders.mode_of(waiter.txn), waiter.is_table);
+        self.queue.insert(position, waiter);
+    }
+
+    /// Moves a table lock request to the front if no holder blocks it. Returns whether it did.
+    pub(super) fn promote(&mut self, txn: TxnId) -> bool {
+        let own = self.holders.mode_of(txn);
+        let can_pass = |waiter: &Waiter| waiter.txn == txn && waiter.is_table && !self.holders.block(waiter.mode, own);
+        let Some(slot) = self.queue.iter().position(can_pass) else { return false };
+        self.queue.make_contiguous()[..=slot].rotate_right(1);
+        true
     }
 
     pub(super) fn dequeue(&mut self, ticket: Ticket) {
@@ -75,17 +92,17 @@ impl Entry {
 
     /// Removes and returns the first waiter whose request can be granted.
     pub(super) fn next_grant(&mut self) -> Option<Waiter> {
-        // The strongest blocked request represents all earlier ones, because it conflicts with everything that they do.
-        let mut strongest: Option<LockMode> = None;
+        // The union of the blocked requests so far.
+        let mut blocked: Option<TableLockMode> = None;
         for slot in 0..self.queue.len() {
             let waiter = self.queue[slot];
             let own = if waiter.upgrade { self.holders.mode_of(waiter.txn) } else { None };
-            let ahead_blocks = strongest.is_some_and(|mode| mode.conflicts(waiter.mode));
+            let ahead_blocks = blocked.is_some_and(|mode| mode.conflicts(waiter.mode));
             if !ahead_blocks && !self.holders.block(waiter.mode, own) {
                 return self.queue.remove(slot);
             }
-            strongest = strongest.max(Some(waiter.mode));
-            if strongest == Some(LockMode::Update) {
+            blocked = Some(blocked.map_or(waiter.mode, |mode| mode.union(waiter.mode)));
+            if blocked == Some(TableLockMode::AccessExclusive) {
                 return None;
             }
         }
@@ -106,12 +123,20 @@ impl Entry {
     /// conflicting waiter and the conflicting holders.
     ///
     /// Waiters further ahead need no edge. One that is not stronger waits only for transactions that also conflict with
-    /// `waiter`. One that is stronger conflicts with the nearest, because the nearest conflicts with `waiter`.
+    /// `waiter`. One that is stronger conflicts with the nearest, because the nearest conflicts with `waiter`. Table
+    /// lock modes are only partially ordered, so there the search continues to a waiter whose mode covers its own.
     pub(super) fn blockers(&self, waiter: Ticket) -> Vec<TxnId> {
         let Some(slot) = self.queue.iter().position(|other| other.ticket == waiter) else { return Vec::new() };
-        let Waiter { txn, mode, .. } = self.queue[slot];
-        let nearest = self.queue.range(..slot).rev().find(|ahead| ahead.mode.conflicts(mode));
+        let Waiter { txn, mode, is_table, .. } = self.queue[slot];
+        let mut blockers = Vec::new();
+        for ahead in self.queue.range(..slot).rev().filter(|ahead| ahead.mode.conflicts(mode)) {
+            blockers.push(ahead.txn);
+            if !is_table || ahead.mode.covers(mode) {
+                break;
+            }
+        }
         let holders = self.holders.iter().filter(|(holder, held)| *holder != txn && held.conflicts(mode));
-        nearest.map(|ahead| ahead.txn).into_iter().chain(holders.map(|(holder, _)| holder)).collect()
+        blockers.extend(holders.map(|(holder, _)| holder));
+        blockers
     }
 }

@@ -1,11 +1,12 @@
-//! Row locking, and handling of locked rows that are newer than the snapshot.
+//! Row and table locking, and handling of locked rows that are newer than the snapshot.
 
 use cairn_base::{SpaceId, fault};
 
 use super::{Readers, Shard};
 use crate::error::{Conflict, TxnError};
-use crate::locks::{Acquired, Lock, LockMode, Request, Ticket, Wait};
+use crate::locks::{Acquired, Lock, LockMode, Request, RequestMode, TableLockMode, Ticket, TxnId, Wait};
 use crate::mode::Isolation;
+use crate::reader_transaction::TableLockKey;
 use crate::txn::{State, Txn};
 use crate::window::Change;
 
@@ -41,34 +42,7 @@ impl Shard {
         mode: LockMode,
         wait: Wait,
     ) -> Result<Lock, TxnError> {
-        self.check_alive()?;
-        let state = txn.state_mut();
-        assert!(state.statements > 0, "begin_statement comes before the first lock");
-        if state.writes.created(space) {
-            return Ok(Lock::Granted);
-        }
-        if mode == LockMode::Update
-            && let Some(table) = self.readers.table_of(space, key)
-        {
-            Readers::close_table(self, space, table);
-        }
-        let timeout = state.lock_timeout_nanos.filter(|_| wait == Wait::Wait);
-        let deadline = timeout.map(|timeout| self.clock.monotonic_nanos().saturating_add(timeout));
-        let request = Request { space, key, mode, wait, deadline };
-        match self.locks.acquire(&mut state.locks, request, &mut self.events) {
-            Acquired::Now | Acquired::Before => Ok(Lock::Granted),
-            Acquired::Busy if wait == Wait::SkipLocked => Ok(Lock::Skipped),
-            Acquired::Busy => Err(TxnError::LockNotAvailable),
-            Acquired::Queued(ticket) => {
-                self.stats.lock_waits += u64::from(!state.statement.waited);
-                state.statement.waited = true;
-                Ok(Lock::Queued(ticket))
-            }
-            Acquired::Deadlock(edges) => {
-                self.stats.deadlocks += 1;
-                Err(TxnError::Deadlock(edges))
-            }
-        }
+        request_lock(self, txn, space, key, mode, wait)
     }
 
     /// Cancels a lock wait. Returns `false` if the wait had already ended. A lock that was granted in the meantime is
@@ -98,7 +72,7 @@ impl Shard {
 
     /// Returns the space and mode of each lock that the transaction holds.
     pub fn locks_held<'a>(&'a self, txn: &'a Txn) -> impl Iterator<Item = (SpaceId, LockMode)> {
-        self.locks.taken_since(&txn.state().locks, 0).map(|(space, _, mode)| (space, mode))
+        self.locks.taken_since(&txn.state().locks, 0).map(|(space, _, mode)| (space, mode.row_mode()))
     }
 
     /// Returns whether `txn`, or a new transaction if it is `None`, would have to wait for this lock.
@@ -143,5 +117,95 @@ impl Shard {
         }
         state.statement.stale = true;
         Err(TxnError::Restart)
+    }
+}
+
+#[inline]
+fn request_lock(
+    shard: &mut Shard,
+    txn: &mut Txn,
+    space: SpaceId,
+    key: &[u8],
+    mode: impl RequestMode,
+    wait: Wait,
+) -> Result<Lock, TxnError> {
+    shard.check_alive()?;
+    let state = txn.state_mut();
+    assert!(state.statements > 0, "begin_statement comes before the first lock");
+    if state.writes.created(space) {
+        return Ok(Lock::Granted);
+    }
+    if Into::<TableLockMode>::into(mode) == TableLockMode::AccessExclusive
+        && let Some(table) = shard.readers.table_of(space, key)
+    {
+        Readers::close_table(shard, space, table);
+    }
+    let timeout = state.lock_timeout_nanos.filter(|_| wait == Wait::Wait);
+    let deadline = timeout.map(|timeout| shard.clock.monotonic_nanos().saturating_add(timeout));
+    let request = Request { space, key, mode, wait, deadline };
+    match shard.locks.acquire(&mut state.locks, request, &mut shard.events) {
+        Acquired::Now | Acquired::Before => Ok(Lock::Granted),
+        Acquired::Busy if wait == Wait::SkipLocked => Ok(Lock::Skipped),
+        Acquired::Busy => Err(TxnError::LockNotAvailable),
+        Acquired::Queued(ticket) => {
+            shard.stats.lock_waits += u64::from(!state.statement.waited);
+            state.statement.waited = true;
+            Ok(Lock::Queued(ticket))
+        }
+        Acquired::Deadlock(edges) => {
+            shard.stats.deadlocks += 1;
+            Err(TxnError::Deadlock(edges))
+        }
+    }
+}
+
+/// The lock of one table, identified by the catalog row that defines the table.
+#[derive(Clone, Copy, Debug)]
+pub struct TableLockTag {
+    /// The space of the row.
+    pub space: SpaceId,
+    /// Its key.
+    pub key: TableLockKey,
+}
+
+impl TableLockTag {
+    /// Like [`Shard::lock`].
+    pub fn lock(self, shard: &mut Shard, txn: &mut Txn, mode: TableLockMode, wait: Wait) -> Result<Lock, TxnError> {
+        let answer = self.lock_at_snapshot(shard, txn, mode, wait)?;
+        if answer == Lock::Granted && !fault!(NoCatchUp) {
+            shard.catch_up(txn.state_mut(), self.space, &self.key)?;
+        }
+        Ok(answer)
+    }
+
+    /// Like [`Self::lock`], but accepts that the table's definition is newer than the snapshot.
+    pub fn lock_at_snapshot(
+        self,
+        shard: &mut Shard,
+        txn: &mut Txn,
+        mode: TableLockMode,
+        wait: Wait,
+    ) -> Result<Lock, TxnError> {
+        request_lock(shard, txn, self.space, &self.key, mode, wait)
+    }
+
+    /// Like [`Shard::would_wait`].
+    pub fn would_wait(self, shard: &Shard, txn: Option<&Txn>, mode: TableLockMode) -> bool {
+        shard.locks.would_wait(txn.map(Txn::id), self.space, &self.key, mode)
+    }
+
+    /// Returns the mode in which a transaction holds the lock.
+    pub fn held_mode(self, shard: &Shard, txn: TxnId) -> Option<TableLockMode> {
+        shard.locks.table_mode_of(txn, self.space, &self.key)
+    }
+
+    /// Returns the mode that a transaction waits for.
+    pub fn awaited_mode(shard: &Shard, txn: TxnId) -> Option<TableLockMode> {
+        shard.locks.awaited_mode(txn)
+    }
+
+    /// Returns whether all locks of the transaction are [weak](TableLockMode::is_weak) table locks in `space`.
+    pub fn holds_only_weak_locks(shard: &Shard, txn: &Txn, space: SpaceId) -> bool {
+        shard.locks.taken_since(&txn.state().locks, 0).all(|(own, _, mode)| own == space && mode.is_weak())
     }
 }

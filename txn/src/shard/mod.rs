@@ -61,6 +61,7 @@ pub use exported::ExportedSnapshot;
 pub use follow::ReplicatedRecord;
 pub use history::{History, HistoryError, HistoryStatus, Retention, TimestampFloor};
 pub use large::{Draft, Encoded, LargeRecordFile};
+pub use lock::TableLockTag;
 pub use lock_status::{SeenLock, SeenLocks};
 pub use parts::Parts;
 pub use prepare::{Decision, PrepareDraft, PreparedAt, Proposal, Unfinished};

@@ -157,7 +157,7 @@ impl PrepareDraft {
 
     /// Encodes the records. This is slow for a large transaction.
     pub fn encode(mut self) -> Proposal {
-        let claims = self.locks.iter().map(|(_, _, key)| key.len() + 16).sum::<usize>()
+        let claims = self.locks.iter().map(|(_, _, key)| key.len() + 20).sum::<usize>()
             + self.reads.iter().map(|(_, range)| span_bytes(range)).sum::<usize>();
         // Overestimates by one part, to cover the deletions of the parts themselves. Deleting a missing row is
         // harmless.

@@ -36,7 +36,7 @@ impl Shard {
             let reads = state.reads.get_mut();
             let taken = self.locks.taken_since(&state.locks, locks);
             taken
-                .filter(|(.., mode)| *mode == LockMode::Update)
+                .filter(|(.., mode)| mode.row_mode() == LockMode::Update)
                 .for_each(|(space, key, _)| reads.point(space, key, None));
         }
         self.locks.release_to(&mut state.locks, locks, &mut self.events);

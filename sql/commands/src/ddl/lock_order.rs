@@ -36,10 +36,7 @@ pub async fn lock_ddl_tables(
         }
         backend.with_txn(|shard, txn| shard.release_locks_since(txn, mark));
         locks::lock_catalog(backend, deadline).await?;
-        let must_wait = backend.with_txn(|shard, txn| {
-            let mut keys = prepared.tables().iter().map(|used| table_lock_key(used.table));
-            keys.any(|key| shard.would_wait(Some(&*txn), objects, &key, LockMode::KeyShare))
-        });
+        let must_wait = backend.with_txn(|shard, txn| locks::would_wait(shard, Some(&*txn), objects, &prepared));
         if !must_wait {
             return locks::lock_statement_tables(backend, prepared, deadline).await;
         }

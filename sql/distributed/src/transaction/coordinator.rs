@@ -16,9 +16,10 @@ use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::Client;
 use cairn_sql_exec::failure::{Failure, serialization_failure};
 use cairn_sql_exec::transaction::control;
+use cairn_sql_exec::transaction::locks::table_tag;
 use cairn_sql_exec::transaction::two_phase;
 use cairn_sql_types::{SqlError, SqlState};
-use cairn_txn::LockMode;
+use cairn_txn::{TableLockMode, TableLockTag};
 
 use crate::commit::driver::TwoPhaseCommit;
 use crate::constraints::foreign_keys;
@@ -127,11 +128,11 @@ fn has_no_catalog_part(backend: &Backend, checks_reads: bool) -> bool {
     }
     let Some(active) = backend.state.active_ref() else { return false };
     let has_reads = active.txn.has_reads() || (checks_reads && !active.suspended_reads.is_empty());
-    let use_of_table = (backend.database.catalog_spaces.objects, LockMode::KeyShare);
+    let objects = backend.database.catalog_spaces.objects;
     !has_reads
         && !active.txn.has_writes()
         && backend.transaction_locks.is_empty()
-        && backend.core.with_shard(|shard| shard.locks_held(&active.txn).all(|lock| lock == use_of_table))
+        && backend.core.with_shard(|shard| TableLockTag::holds_only_weak_locks(shard, &active.txn, objects))
 }
 
 /// Waits until everything on the catalog shard that the transaction depends on is durable, before a commit in which
@@ -229,13 +230,20 @@ pub(crate) async fn validate_reads_of_tables(
 
 /// Waits for one-phase commits in flight on behalf of `LOCK TABLE`, which must not take a snapshot. On a replica
 /// set that is not yet a participant, the lock is taken and released at once. The coordinator's lock prevents new
-/// commits.
+/// commits. If that lock admits readers, so does the one on the replica sets.
 pub async fn wait_for_one_phase_commits(
     backend: &mut Backend,
     tables: &[Arc<Table>],
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
+    let objects = backend.database.catalog_spaces.objects;
+    let admits_readers = backend.with_txn(|shard, txn| {
+        let mut held = tables.iter().filter_map(|table| table_tag(objects, table.oid).held_mode(shard, txn.id()));
+        held.any(|mode| mode.is_strong() && mode != TableLockMode::AccessExclusive)
+    });
+    let mode = if admits_readers { TableLockMode::Share } else { TableLockMode::AccessExclusive };
     for (replica_set, lock) in lock_table_commands(backend, tables) {
+        let lock = format!("{lock} IN {} MODE", mode.keywords());
         let wait = async |backend: &mut Backend, participant: &mut Participant| {
             if participant.is_enlisted {
                 return Ok(deadlock::run_remote_command(backend, participant, &lock, deadline).await?);

@@ -12,14 +12,13 @@ use std::time::Instant;
 use cairn_sql_analytics::Progress;
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::role::{Identity, MONITOR, READ_ALL_STATS};
-use cairn_sql_catalog::schema::Relation;
 use cairn_sql_catalog::spaces::locked_table;
 use cairn_sql_catalog::system::activity::{self, Activity, HeldLock, Locked};
 use cairn_sql_catalog::system::cluster::{ReplicaSetContents, ReplicaSetOverview, SHARES, rows_stored, shares};
 use cairn_sql_catalog::system::{picodata, replication_slots};
 use cairn_sql_types::memory_quota::SessionMemory;
 use cairn_sql_types::{Datum, SqlError, SqlState};
-use cairn_txn::{LockMode, SeenLock, SpaceId, TxnId};
+use cairn_txn::{SeenLock, SpaceId, TableLockTag, TxnId};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::auth::role_switch::SwitchedRole;
@@ -31,6 +30,7 @@ use crate::core::database::Database;
 use crate::core::reader::OffloadedActivity;
 use crate::functions::transition_tables::TransitionTables;
 use crate::plan::prepared::Prepared;
+use crate::transaction::locks::table_tag;
 use crate::transaction::state::TransactionState;
 
 /// The maximum length of the recorded query text, like PostgreSQL's `track_activity_query_size`.
@@ -541,19 +541,15 @@ impl Core {
         for (txn, session) in writers.iter().filter_map(|txn| Some((*txn, *owners.get(txn)?))) {
             locks.push(lock(session, id(txn), "ExclusiveLock", false));
         }
-        for SeenLock { txn, space, key, mode, granted } in &seen.each {
+        for SeenLock { txn, space, key, granted, .. } in &seen.each {
             let Some(session) = owners.get(txn) else { continue };
             if lock_spaces.contains(space) {
                 let Some(table) = locked_table(key) else { continue };
-                let writes = || self.writes_to(session, table, *txn, &seen.owners);
-                let mode = match mode {
-                    LockMode::KeyShare if writes() => "RowExclusiveLock",
-                    LockMode::KeyShare => "AccessShareLock",
-                    LockMode::Share => "ShareLock",
-                    LockMode::NoKeyUpdate => "ShareUpdateExclusiveLock",
-                    LockMode::Update => "AccessExclusiveLock",
-                };
-                locks.push(lock(session, Locked::Relation(table), mode, !granted));
+                let mode = self.with_shard(|shard| match granted {
+                    true => table_tag(*space, table).held_mode(shard, *txn),
+                    false => TableLockTag::awaited_mode(shard, *txn),
+                });
+                locks.extend(mode.map(|mode| lock(session, Locked::Relation(table), mode.name(), !granted)));
             } else if !granted {
                 let blockers = self.with_shard(|shard| shard.blockers(*txn));
                 locks.extend(blockers.into_iter().map(|blocker| lock(session, id(blocker), "ShareLock", true)));
@@ -561,23 +557,6 @@ impl Core {
         }
         add_listed_locks(self, &mut locks);
         locks
-    }
-
-    fn writes_to(
-        &self,
-        session: &SessionActivity,
-        table: cairn_sql_catalog::Oid,
-        txn: TxnId,
-        owners: &FxHashSet<(TxnId, SpaceId)>,
-    ) -> bool {
-        let remote = session.remote_writes.borrow();
-        if remote.0 == txn && remote.1.contains(&table) {
-            return true;
-        }
-        match session.database.catalog().relation_by_oid(table) {
-            Some(Relation::Table(table)) => table.spaces().any(|space| owners.contains(&(txn, space))),
-            _ => false,
-        }
     }
 
     fn blockers(&self, session: &SessionActivity, by_txn: &ByTxn) -> Vec<i32> {

@@ -227,7 +227,7 @@ pub(super) fn add_listed_locks(core: &Core, locks: &mut Vec<HeldLock>) {
             what: Locked::Relation(Oid(table.oid)),
             database: Oid(list.database),
             process: list.process,
-            mode: if table.is_written { "RowExclusiveLock" } else { "AccessShareLock" },
+            mode: table.mode().name(),
             waits_since: None,
         }));
     }

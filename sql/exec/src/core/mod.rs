@@ -69,6 +69,7 @@ use crate::settings::value::show_duration_ms;
 use crate::subscriptions::SubscriptionHost;
 use crate::time_travel::CoreHistory;
 use crate::transaction::advisory::AdvisoryLocks;
+use crate::transaction::explicit_locks::ExplicitLocks;
 use crate::transaction::in_doubt::InDoubtTransactions;
 use crate::transaction::locks::LockOrder;
 use crate::transaction::notify::NotificationQueue;
@@ -247,11 +248,12 @@ pub struct Core {
     pub(crate) coordinator: Option<CoordinatorState>,
     /// On the catalog shard, what it has published to the other coordinators.
     pub(crate) grantor: Grantor,
-    /// On a leader, tests whether another replica runs a release that cannot read key format 2.
+    /// On a leader, returns the newest key format that all other replicas read.
     #[doc(hidden)]
-    pub has_outdated_replica: OnceCell<Box<dyn Fn() -> bool>>,
+    pub replica_key_format: OnceCell<Box<dyn Fn() -> Option<u32>>>,
     /// The fences that this shard's participants check.
     pub(crate) fences: Fences,
+    pub(crate) explicit_locks: Arc<ExplicitLocks>,
     /// The catalog snapshot published to reader cores. Unset if there are none.
     pub shared_snapshot: OnceCell<Arc<CatalogSnapshot>>,
 
@@ -387,8 +389,9 @@ impl Core {
             reader: None,
             coordinator: None,
             grantor: Grantor::default(),
-            has_outdated_replica: OnceCell::new(),
+            replica_key_format: OnceCell::new(),
             fences: Fences::default(),
+            explicit_locks: Arc::default(),
             shared_snapshot: OnceCell::new(),
             random: Cell::new(seed | 1),
             temporary_version: Cell::new(0),

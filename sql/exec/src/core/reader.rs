@@ -42,6 +42,7 @@ use crate::layers::Layers;
 use crate::lease::cache::{CatalogCache, NEVER};
 use crate::lease::grantor;
 use crate::plan::prepared::Prepared;
+use crate::transaction::explicit_locks::ExplicitLocks;
 use crate::transaction::local_locks::LocalLocks;
 
 /// How long a reader core waits for a slow engine to apply the commits in a snapshot.
@@ -72,6 +73,7 @@ pub struct CatalogSnapshot {
     schema_changes: AtomicU64,
     /// Whether a transaction with several statements may run on a reader core.
     pub(crate) allows_blocks: AtomicBool,
+    pub(crate) explicit_locks: Arc<ExplicitLocks>,
 }
 
 /// The catalogs of all databases, and the shared catalog.
@@ -84,8 +86,16 @@ pub(crate) struct Catalogs {
 impl CatalogSnapshot {
     /// Creates the snapshot of an instance that leases its catalog. It serves only a coordinator.
     pub(crate) fn leased() -> Self {
-        let (gate, cache, published, schema_changes, allows_blocks) = Default::default();
-        Self { tide: Arc::new(ReadWatermark::new(0)), gate, cache, published, schema_changes, allows_blocks }
+        let (gate, cache, published, schema_changes, allows_blocks, explicit_locks) = Default::default();
+        Self {
+            tide: Arc::new(ReadWatermark::new(0)),
+            gate,
+            cache,
+            published,
+            schema_changes,
+            allows_blocks,
+            explicit_locks,
+        }
     }
 
     /// Returns the number of schema changes that have begun. Unlike the watermark's epoch, it does not change when a
@@ -184,6 +194,7 @@ impl Core {
             published: Mutex::new(self.current_catalogs()),
             schema_changes: AtomicU64::new(0),
             allows_blocks: AtomicBool::new(false),
+            explicit_locks: self.explicit_locks.clone(),
         });
         // The server calls this once, at startup.
         let _ = self.shared_snapshot.set(catalog_snapshot.clone());

@@ -82,6 +82,7 @@ pub(crate) fn stays_on_shard(backend: &Backend, prepared: &Prepared) -> bool {
         return true;
     }
     let catalog = backend.catalog();
-    let mut followers = prepared.foreign_key_tables(|| catalog.clone()).iter().filter_map(|oid| catalog.table(*oid));
+    let mut followers =
+        prepared.foreign_key_tables(|| catalog.clone()).iter().filter_map(|(oid, _)| catalog.table(*oid));
     !has_remote_tables(backend, prepared) && followers.all(|table| table.clusters.is_empty())
 }

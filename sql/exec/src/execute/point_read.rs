@@ -19,7 +19,7 @@ use crate::plan::variants;
 use crate::quota;
 use crate::settings::Executor;
 use crate::transaction::state::isolation_of;
-use crate::transaction::{control, in_doubt};
+use crate::transaction::{control, explicit_locks, in_doubt};
 
 /// The estimated microseconds up to which a query tries the fast path, and the time after which it gives up.
 const MICROS_MAX: f64 = 500.0;
@@ -73,7 +73,7 @@ pub fn run_point_read(
 
 /// Returns the plan if the statement qualifies for the fast path.
 fn point_read_plan(backend: &Backend, prepared: &Prepared, params: &[Datum]) -> Option<Rc<ShortPlan>> {
-    if !is_plain_read(prepared) {
+    if !is_plain_read(prepared) || explicit_locks::may_block(&backend.core, backend.database.oid, prepared) {
         return None;
     }
     let is_cheap = !(prepared.escalation_backoff.is_active() || prepared.point_read_backoff.consume());

@@ -1,5 +1,5 @@
 //! The catalog shard's side of the leases: it revokes the caches during DDL, and closes the tables that are locked
-//! exclusively.
+//! in SHARE mode or a stronger one.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,9 +9,8 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use cairn_sql_catalog::Oid;
-use cairn_sql_catalog::spaces::table_lock_key;
 use cairn_sql_types::{SqlError, SqlState};
-use cairn_txn::LockMode;
+use cairn_txn::TableLockMode;
 use tokio::sync::Notify;
 
 use crate::backend::Backend;
@@ -21,10 +20,13 @@ use crate::core::Core;
 use crate::lease::cache::CatalogCache;
 use crate::lease::fence::Fences;
 use crate::lease::image::{self, CatalogImage};
+use crate::lease::lock_lists::ListedTable;
 use crate::lease::proxies::Proxies;
 use crate::lease::rules::Ledger;
+use crate::lease::upgrade::OutdatedInstances;
 use crate::lease::{TableId, requests};
 use crate::transaction::control;
+use crate::transaction::locks::table_tag;
 use crate::transaction::table_locks::is_distributed;
 
 /// The interval at which closed tables and prepared DDL are checked. Their ends send no signal.
@@ -63,6 +65,7 @@ pub(crate) struct Grantor {
     pub(super) advanced: Notify,
     /// Signals a holder's report.
     pub(super) reported: Notify,
+    pub(super) outdated: OutdatedInstances,
 }
 
 impl Grantor {
@@ -83,9 +86,12 @@ impl Grantor {
         self.closed.borrow().contains_key(&table)
     }
 
-    /// Returns whether the table is known not to have been locked exclusively since a coordinator listed it.
-    pub(crate) fn has_honoured(&self, table: TableId, listed: u64) -> bool {
-        !self.ledger.borrow().is_inherited(listed) && !self.fences.rejects(table, listed)
+    /// Returns whether no conflicting lock can have been granted since a coordinator listed the table.
+    pub(crate) fn has_honoured(&self, database: u32, listed: &ListedTable) -> bool {
+        let rejects = |mode, version| self.fences.rejects((database, listed.oid), mode, version);
+        !(self.ledger.borrow().is_inherited(listed.version)
+            || rejects(TableLockMode::AccessShare, listed.version)
+            || rejects(listed.mode(), listed.version.max(listed.mode_version)))
     }
 }
 
@@ -149,13 +155,17 @@ pub(crate) fn start(core: &Core) {
     publish(core);
 }
 
-/// Removes the tables from `closed` whose exclusive lock is neither held nor requested. Returns whether there were any.
+/// Removes the tables from `closed` on which no strong lock is held or requested. Returns whether there were any.
 fn reopen_tables(core: &Core) -> bool {
     let (databases, mut closed) = (core.databases.borrow(), core.grantor.closed.borrow_mut());
     let before = closed.len();
     closed.retain(|(database, table), requests| {
-        let (database, key) = (databases.get(&Oid(*database)), table_lock_key(Oid(*table)));
-        let is_locked = |objects| core.with_shard(|shard| shard.would_wait(None, objects, &key, LockMode::KeyShare));
+        let database = databases.get(&Oid(*database));
+        let is_locked = |objects| {
+            core.with_shard(|shard| {
+                table_tag(objects, Oid(*table)).would_wait(shard, None, TableLockMode::RowExclusive)
+            })
+        };
         *requests > 0 || database.is_some_and(|database| is_locked(database.catalog_spaces.objects))
     });
     closed.len() < before
@@ -250,8 +260,8 @@ pub(crate) async fn commit_schema_change(backend: &mut Backend, client: &mut imp
 pub(crate) struct ClosedTable(Rc<Core>, TableId);
 
 impl ClosedTable {
-    pub(crate) fn record_grant(&self) {
-        self.0.grantor.fences.raise(self.1, self.0.grantor.version());
+    pub(crate) fn record_grant(&self, mode: TableLockMode) {
+        self.0.grantor.fences.raise(self.1, mode, self.0.grantor.version());
     }
 }
 
@@ -266,10 +276,10 @@ impl Drop for ClosedTable {
 pub(crate) async fn close_table(
     backend: &Backend,
     table: Oid,
-    mode: LockMode,
+    mode: TableLockMode,
     deadline: Option<Instant>,
 ) -> Result<Option<ClosedTable>, SqlError> {
-    if mode != LockMode::Update || !is_distributed(&backend.database.catalog(), table) {
+    if !mode.is_strong() || !is_distributed(&backend.database.catalog(), table) {
         return Ok(None);
     }
     let (core, id) = (&backend.core, (backend.database.oid.0, table.0));

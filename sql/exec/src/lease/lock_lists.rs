@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
-use cairn_txn::Isolation;
+use cairn_txn::{Isolation, TableLockMode};
 use serde::{Deserialize, Serialize};
 
 use crate::lease::TableId;
@@ -40,6 +40,39 @@ pub(crate) struct ListedTable {
     pub(crate) is_written: bool,
     /// The version of the cache when the table was listed.
     pub(crate) version: u64,
+    /// Release 0.2.0 omits this and the next field.
+    #[serde(default)]
+    has_row_locks: bool,
+    /// The version of the cache when the lock got its current mode.
+    #[serde(default)]
+    pub(crate) mode_version: u64,
+}
+
+impl ListedTable {
+    pub(crate) fn mode(&self) -> TableLockMode {
+        match (self.is_written, self.has_row_locks) {
+            (true, _) => TableLockMode::RowExclusive,
+            (false, true) => TableLockMode::RowShare,
+            (false, false) => TableLockMode::AccessShare,
+        }
+    }
+}
+
+impl LockList {
+    pub(crate) fn mode_of(&self, oid: u32) -> Option<TableLockMode> {
+        self.tables.iter().find(|listed| listed.oid == oid).map(ListedTable::mode)
+    }
+
+    /// Lists a table in a weak mode, or upgrades its lock.
+    pub(crate) fn add(&mut self, oid: u32, mode: TableLockMode, version: u64) {
+        let (is_written, has_row_locks) = (mode == TableLockMode::RowExclusive, mode == TableLockMode::RowShare);
+        let new = ListedTable { oid, is_written, version, has_row_locks, mode_version: version };
+        match self.tables.iter_mut().find(|listed| listed.oid == oid) {
+            Some(listed) if listed.mode().covers(mode) => {}
+            Some(listed) => *listed = ListedTable { version: listed.version, ..new },
+            None => self.tables.push(new),
+        }
+    }
 }
 
 /// The lists of all sessions, and the closed tables.

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 
 use cairn_base::LogIndex;
 use cairn_sql_catalog::Oid;
-use cairn_sql_catalog::spaces::table_lock_key;
-use cairn_txn::{Access, LockMode, Txn, TxnId, Wait};
+use cairn_txn::{Access, Txn, TxnId, Wait};
 
 use crate::core::Core;
 use crate::core::activity::SessionActivity;
 use crate::lease::lock_lists::LockList;
+use crate::transaction::locks::table_tag;
 use crate::transaction::table_locks::is_distributed;
 
 #[derive(Default)]
@@ -81,9 +81,9 @@ impl LockList {
                 return false;
             }
             let mut has_all = true;
-            for table in self.tables.iter().map(|table| Oid(table.oid)).filter(|oid| is_distributed(&catalog, *oid)) {
-                let key = table_lock_key(table);
-                has_all &= shard.lock_constraint(txn, objects, &key, LockMode::KeyShare, Wait::NoWait).is_ok();
+            for table in self.tables.iter().filter(|table| is_distributed(&catalog, Oid(table.oid))) {
+                let tag = table_tag(objects, Oid(table.oid));
+                has_all &= tag.lock_at_snapshot(shard, txn, table.mode(), Wait::NoWait).is_ok();
             }
             shard.leave_snapshot_open(txn);
             has_all

@@ -9,7 +9,7 @@ use cairn_sql_analytics::{Measured, PreparedQuery};
 use cairn_sql_binder::tree::{ConflictAction, OutputColumn, Query, Statement};
 use cairn_sql_binder::utility::{CopySource, DatabaseCommand, Discard, Utility};
 use cairn_sql_binder::{Bound, TableUse};
-use cairn_sql_catalog::schema::Table;
+use cairn_sql_catalog::schema::{ForeignAction, ForeignKey, Table};
 use cairn_sql_catalog::trigger::Event;
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_parser::{Notice, Parameterized};
@@ -17,6 +17,7 @@ use cairn_sql_router::compiled::CompiledRoute;
 use cairn_sql_router::route::FastPathStatement;
 use cairn_sql_short::{NotShort, ShortPlan};
 use cairn_sql_types::Type;
+use cairn_txn::TableLockMode;
 
 use crate::cumulative::CachedEntry;
 use crate::plan::backoff::Backoff;
@@ -68,7 +69,7 @@ pub struct Prepared {
     /// The kinds of routines that it calls.
     pub(crate) routine_calls: OnceCell<crate::execute::remote_routines::RoutineCalls>,
     /// See [`Self::foreign_key_tables`].
-    foreign_key_tables: OnceCell<Vec<Oid>>,
+    foreign_key_tables: OnceCell<Vec<(Oid, TableLockMode)>>,
     /// Its entry in `pg_stat_statements`.
     pub(crate) statistics_entry: CachedEntry,
     /// Whether it has constant expressions to fold.
@@ -250,14 +251,27 @@ impl Prepared {
         self.bound.as_ref().map_or(&[], |bound| &bound.tables)
     }
 
-    /// Returns the additional tables that its foreign key checks and actions may read or write.
-    pub(crate) fn foreign_key_tables(&self, catalog: impl FnOnce() -> Arc<Catalog>) -> &[Oid] {
+    /// Returns the tables that it uses, with their lock modes.
+    #[inline]
+    pub(crate) fn table_locks(&self) -> impl Iterator<Item = (Oid, TableLockMode)> + Clone {
+        self.tables().iter().map(|used| match (used.write, used.locked) {
+            (true, _) => (used.table, TableLockMode::RowExclusive),
+            (false, true) => (used.table, TableLockMode::RowShare),
+            (false, false) => (used.table, TableLockMode::AccessShare),
+        })
+    }
+
+    /// Returns the additional tables that its foreign key checks and actions may read or write, with their lock modes.
+    pub(crate) fn foreign_key_tables(&self, catalog: impl FnOnce() -> Arc<Catalog>) -> &[(Oid, TableLockMode)] {
         self.foreign_key_tables.get_or_init(|| {
             let Some(bound) = &self.bound else { return Vec::new() };
             let catalog = catalog();
             let written = bound.tables.iter().filter(|used| used.write).filter_map(|used| catalog.table(used.table));
             let changes = |table: &Table, column| bound.flags.staged || may_change(&bound.statement, table, column);
-            written.flat_map(|table| catalog.followers(table, |column| changes(table, column))).collect()
+            let followers: Vec<Oid> =
+                written.clone().flat_map(|table| catalog.followers(table, |column| changes(table, column))).collect();
+            let reached: Vec<Oid> = written.map(|table| table.oid).chain(followers.iter().copied()).collect();
+            followers.into_iter().map(|table| (table, referencing_lock_mode(&catalog, table, &reached))).collect()
         })
     }
 
@@ -354,4 +368,16 @@ fn may_change(statement: &Statement, table: &Table, column: usize) -> bool {
     };
     let is_computed = table.columns[column].generated || table.calls_triggers(Event::Update);
     target.oid != table.oid || is_computed || assignments.iter().any(|(assigned, _)| *assigned == column)
+}
+
+/// Returns the lock mode of a table that references some of the `reached` tables: whether an action may write to it.
+fn referencing_lock_mode(catalog: &Catalog, table: Oid, reached: &[Oid]) -> TableLockMode {
+    let acts = |action| !matches!(action, ForeignAction::NoAction | ForeignAction::Restrict);
+    let is_reached =
+        |target: Oid| reached.contains(&target) || catalog.table(target).is_some_and(|it| it.is_in_partition_tree());
+    let writes = |key: &ForeignKey| (acts(key.on_delete) || acts(key.on_update)) && is_reached(key.target);
+    match catalog.table(table).is_some_and(|table| table.foreign_keys.iter().any(writes)) {
+        true => TableLockMode::RowExclusive,
+        false => TableLockMode::RowShare,
+    }
 }

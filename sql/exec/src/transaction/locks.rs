@@ -1,7 +1,7 @@
 //! Table and catalog locks, and waiting for a lock.
 //!
-//! A statement holds a shared lock on each of its tables until the transaction ends. After any wait it is bound again
-//! if the catalog has changed.
+//! A statement locks each of its tables in ACCESS SHARE, ROW SHARE or ROW EXCLUSIVE mode until the transaction ends.
+//! After any wait it is bound again if the catalog has changed.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -13,7 +13,7 @@ use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::spaces::table_lock_key;
 use cairn_sql_catalog::{Oid, edit};
 use cairn_sql_types::{SqlError, SqlState};
-use cairn_txn::{Lock, LockMode, Ticket, TxnError, Wait};
+use cairn_txn::{Lock, LockMode, Shard, SpaceId, TableLockMode, TableLockTag, Ticket, Txn, TxnError, Wait};
 
 use crate::backend::Backend;
 use crate::core::waits::LockOutcome;
@@ -48,6 +48,19 @@ impl LockOrder {
         known.push_front(table);
         known.truncate(Self::TABLES_MAX);
     }
+}
+
+/// Returns the lock of a table whose definition is in the space `objects`.
+#[doc(hidden)]
+#[inline]
+pub fn table_tag(objects: SpaceId, table: Oid) -> TableLockTag {
+    TableLockTag { space: objects, key: table_lock_key(table) }
+}
+
+/// Returns whether `txn`, or a new transaction if it is `None`, would wait for one of the statement's own tables.
+#[doc(hidden)]
+pub fn would_wait(shard: &Shard, txn: Option<&Txn>, objects: SpaceId, prepared: &Prepared) -> bool {
+    prepared.table_locks().any(|(table, mode)| table_tag(objects, table).would_wait(shard, txn, mode))
 }
 
 /// Takes a shared lock on every table that the statement or its foreign keys use, which blocks DDL until the
@@ -115,11 +128,11 @@ pub fn try_lock_statement_tables(backend: &mut Backend, prepared: &Prepared) -> 
     let placement = backend.snapshot_placement();
     let active = backend.state.active().expect("a transaction was begun");
     core.with_shard(|shard| {
-        for table in prepared.tables().iter().map(|used| used.table).chain(key_tables) {
-            let key = table_lock_key(table);
+        for (table, mode) in prepared.table_locks().chain(key_tables) {
+            let tag = table_tag(objects, table);
             let lock = match placement.as_ref().is_some_and(|placement| placement.covers(table)) {
-                true => shard.lock_constraint(&mut active.txn, objects, &key, LockMode::KeyShare, Wait::Wait),
-                false => shard.lock(&mut active.txn, objects, &key, LockMode::KeyShare, Wait::Wait),
+                true => tag.lock_at_snapshot(shard, &mut active.txn, mode, Wait::Wait),
+                false => tag.lock(shard, &mut active.txn, mode, Wait::Wait),
             };
             match lock.map_err(txn_error)? {
                 Lock::Granted | Lock::Skipped => {}
@@ -169,10 +182,11 @@ pub async fn lock_table_exclusive(
     wait: Wait,
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
-    lock_table_in_mode(backend, table.oid, LockMode::Update, wait, deadline, Backend::restart_statement).await
+    lock_table(backend, table.oid, TableLockMode::AccessExclusive, wait, deadline, Backend::restart_statement).await
 }
 
-/// Locks a table in `mode`. After a wait, `begin_again` lets the statement see the commits made in the meantime.
+/// Locks a table in the table lock mode that corresponds to `mode`. After a wait, `begin_again` lets the statement see
+/// the commits made in the meantime.
 pub async fn lock_table_in_mode(
     backend: &mut Backend,
     table: Oid,
@@ -181,21 +195,51 @@ pub async fn lock_table_in_mode(
     deadline: Option<Instant>,
     begin_again: impl Fn(&mut Backend) -> Result<(), SqlError>,
 ) -> Result<(), Failure> {
+    lock_table(backend, table, mode.into(), wait, deadline, begin_again).await
+}
+
+/// Locks a table for `LOCK TABLE`, whose ACCESS EXCLUSIVE mode also blocks autocommit reads.
+#[doc(hidden)]
+pub async fn lock_table_explicitly(
+    backend: &mut Backend,
+    table: Oid,
+    mode: TableLockMode,
+    wait: Wait,
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    let blocks_reads = mode == TableLockMode::AccessExclusive && !backend.is_participant();
+    let listed = blocks_reads.then(|| backend.core.explicit_locks.add((backend.database.oid.0, table.0)));
+    lock_table(backend, table, mode, wait, deadline, Backend::restart_statement).await?;
+    backend.transaction.explicit_locks.extend(listed);
+    Ok(())
+}
+
+async fn lock_table(
+    backend: &mut Backend,
+    table: Oid,
+    mode: TableLockMode,
+    wait: Wait,
+    deadline: Option<Instant>,
+    begin_again: impl Fn(&mut Backend) -> Result<(), SqlError>,
+) -> Result<(), Failure> {
     if backend.is_in_past() {
-        if mode != LockMode::KeyShare {
+        if !mode.is_weak() {
             backend.check_writable("LOCK TABLE")?;
         }
         return Ok(time_travel::check_past_table(backend, table)?);
     }
     if backend.core.is_coordinator() {
-        return Ok(table_locks::lock_table(backend, table, mode)?);
+        return Ok(table_locks::list(backend, std::iter::once((table, mode)))?);
     }
     loop {
         let closed = grantor::close_table(backend, table, mode, deadline).await?;
         match request_table_lock(backend, table, mode, wait).map_err(txn_error)? {
-            Lock::Granted if mode == LockMode::Update => {
-                closed.iter().for_each(grantor::ClosedTable::record_grant);
-                fence::raise(backend, table);
+            Lock::Granted if mode.is_strong() => {
+                closed.iter().for_each(|closed| closed.record_grant(mode));
+                let version = backend.settings.decoded().catalog_version;
+                if version != 0 && backend.is_participant() {
+                    backend.core.fences.raise((backend.database.oid.0, table.0), mode, version);
+                }
                 return Ok(());
             }
             Lock::Granted | Lock::Skipped => return Ok(()),
@@ -224,16 +268,16 @@ pub async fn lock_catalog(backend: &mut Backend, deadline: Option<Instant>) -> R
 
 /// Requests a table lock. `LOCK TABLE ... IN ACCESS SHARE MODE NOWAIT`, which the workers of a parallel `pg_dump`
 /// send, does wait if the rebalancer is the only blocker, because its locks are short.
-fn request_table_lock(backend: &mut Backend, table: Oid, mode: LockMode, wait: Wait) -> Result<Lock, TxnError> {
-    let (key, objects) = (table_lock_key(table), backend.database.catalog_spaces.objects);
+fn request_table_lock(backend: &mut Backend, table: Oid, mode: TableLockMode, wait: Wait) -> Result<Lock, TxnError> {
+    let tag = table_tag(backend.database.catalog_spaces.objects, table);
     let is_rebalanced = backend.snapshot_placement().is_some_and(|placement| placement.covers(table));
     let rebalancer = backend.core.layers.remote.rebalancer_transaction(&backend.core);
-    let rebalancer = rebalancer.filter(|_| wait == Wait::NoWait && mode == LockMode::KeyShare);
+    let rebalancer = rebalancer.filter(|_| wait == Wait::NoWait && mode.is_weak());
     let wait = if rebalancer.is_some() { Wait::Wait } else { wait };
     backend.with_txn(|shard, txn| {
         let lock = match is_rebalanced {
-            true => shard.lock_constraint(txn, objects, &key, mode, wait)?,
-            false => shard.lock(txn, objects, &key, mode, wait)?,
+            true => tag.lock_at_snapshot(shard, txn, mode, wait)?,
+            false => tag.lock(shard, txn, mode, wait)?,
         };
         if let (Lock::Queued(ticket), Some(rebalancer)) = (&lock, rebalancer)
             && shard.blockers(txn.id()).iter().any(|blocker| *blocker != rebalancer)

@@ -5,6 +5,8 @@ pub mod control;
 pub mod deferred;
 pub mod deferred_triggers;
 pub mod descriptors;
+#[doc(hidden)]
+pub mod explicit_locks;
 pub mod handover;
 pub mod in_doubt;
 pub mod locks;

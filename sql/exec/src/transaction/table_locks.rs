@@ -2,7 +2,8 @@
 //!
 //! The transaction lists its tables in the coordinator's memory. It can add a table only while the catalog is current
 //! and the table is open; otherwise it is handed over, and waits on the catalog shard. It goes on using the tables that
-//! it has listed, on any shard, while an exclusive request waits for it.
+//! it has listed, on any shard, while a conflicting request waits for it. To upgrade its lock on a closed table, it
+//! is handed over too.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
@@ -10,13 +11,12 @@ use std::sync::{Arc, Mutex};
 use cairn_base::fault;
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_types::SqlError;
-use cairn_txn::{Access, LockMode};
+use cairn_txn::{Access, TableLockMode};
 
 use crate::backend::Backend;
 use crate::lease::cache::{CatalogCache, lock};
 use crate::lease::fence::{VERSION_SETTING, outdated_catalog_error};
 use crate::lease::grantor;
-use crate::lease::lock_lists::ListedTable;
 pub use crate::lease::lock_lists::LockList;
 use crate::plan::prepared::Prepared;
 use crate::plan::revalidate::is_plan_current;
@@ -50,31 +50,35 @@ impl SessionLocks {
         self.lapses.is_some_and(|lapses| lapses != self.cache.lapses.load(Ordering::SeqCst))
     }
 
-    /// Lists tables, each with whether it is written. Adds all of them or none.
-    fn add(&mut self, backend: &Backend, tables: impl Iterator<Item = (Oid, bool)>) -> Result<(), SqlError> {
+    /// Lists tables, each with its lock mode. Adds all of them or none.
+    fn add(
+        &mut self,
+        backend: &Backend,
+        tables: impl Iterator<Item = (Oid, TableLockMode)> + Clone,
+    ) -> Result<(), SqlError> {
         if self.has_lapsed() {
             return Err(outdated_catalog_error());
         }
         self.lapses = self.lapses.or(Some(self.cache.lapses.load(Ordering::SeqCst)));
         let mut list = lock(&self.list);
-        let (before, mut is_closed) = (list.tables.len(), false);
-        for (Oid(oid), is_written) in tables {
-            match list.tables.iter_mut().find(|listed| listed.oid == oid) {
-                Some(listed) => listed.is_written |= is_written,
-                None => {
-                    is_closed |= self.cache.locks.is_closed((list.database, oid)) && !fault!(UseClosedTable);
-                    list.tables.push(ListedTable {
-                        oid,
-                        is_written,
-                        version: self.cache.version.load(Ordering::SeqCst),
-                    });
-                }
+        let (mut is_changed, mut has_new_table) = (false, false);
+        for (Oid(oid), mode) in tables.clone() {
+            let held = list.mode_of(oid);
+            if held.is_some_and(|held| held.covers(mode)) {
+                continue;
             }
+            if !mode.is_weak() || (self.cache.locks.is_closed((list.database, oid)) && !fault!(UseClosedTable)) {
+                return Err(move_request());
+            }
+            (is_changed, has_new_table) = (true, has_new_table || held.is_none());
         }
-        // The catalog is checked last, because DDL revokes it before its tables reopen.
-        if list.tables.len() > before && (is_closed || !backend.core.has_current_catalog()) {
-            list.tables.truncate(before);
-            return Err(move_request());
+        if is_changed {
+            let version = self.cache.version.load(Ordering::SeqCst);
+            // The catalog is checked last, because DDL revokes it before its tables reopen.
+            if has_new_table && !backend.core.has_current_catalog() {
+                return Err(move_request());
+            }
+            tables.for_each(|(Oid(oid), mode)| list.add(oid, mode, version));
         }
         list.isolation = match backend.state.active_ref() {
             Some(active) => active.txn.isolation(),
@@ -106,7 +110,9 @@ pub(crate) fn is_distributed(catalog: &Catalog, table: Oid) -> bool {
     catalog.table(table).is_some_and(|table| !table.clusters.is_empty() || !table.copies.is_empty())
 }
 
-fn list(backend: &mut Backend, tables: impl Iterator<Item = (Oid, bool)>) -> Result<(), SqlError> {
+/// Locks tables on a coordinator, or fails with a move request.
+#[doc(hidden)]
+pub fn list(backend: &mut Backend, tables: impl Iterator<Item = (Oid, TableLockMode)> + Clone) -> Result<(), SqlError> {
     let Some(cache) = backend.core.catalog_cache() else { return Ok(()) };
     let mut locks = backend.transaction.table_locks.take().unwrap_or_else(|| SessionLocks::register(backend, cache));
     let added = locks.add(backend, tables);
@@ -119,21 +125,14 @@ pub fn lock_statement(backend: &mut Backend, prepared: &Prepared) -> Result<(), 
     if !is_plan_current(backend, prepared) {
         return Err(move_request());
     }
-    let key_tables = prepared.foreign_key_tables(|| backend.catalog()).iter().map(|table| (*table, false));
-    list(backend, prepared.tables().iter().map(|used| (used.table, used.write)).chain(key_tables))
-}
-
-/// Locks one table on a coordinator, or fails with a move request.
-pub(crate) fn lock_table(backend: &mut Backend, table: Oid, mode: LockMode) -> Result<(), SqlError> {
-    match mode {
-        LockMode::KeyShare => list(backend, std::iter::once((table, false))),
-        _ => Err(move_request()),
-    }
+    let key_tables = prepared.foreign_key_tables(|| backend.catalog()).iter().copied();
+    list(backend, prepared.table_locks().chain(key_tables))
 }
 
 /// Releases the listed locks at the end of a transaction, and on a reader core its snapshot too.
 #[inline]
 pub fn release(backend: &mut Backend) {
+    backend.transaction.explicit_locks.clear();
     if let Some(locks) = &mut backend.transaction.table_locks {
         locks.release();
     } else if let Some(shared) = super::on_reader::shared_transaction(&backend.connection) {
@@ -144,8 +143,8 @@ pub fn release(backend: &mut Backend) {
 /// Returns whether no table of a statement is closed. The catalog shard can ask this on behalf of the coordinators.
 pub fn are_open(backend: &Backend, prepared: &Prepared) -> bool {
     let key_tables = prepared.foreign_key_tables(|| backend.catalog()).iter().copied();
-    let tables = prepared.tables().iter().map(|used| used.table).chain(key_tables);
-    let (core, mut tables) = (&backend.core, tables.map(|table| (backend.database.oid.0, table.0)));
+    let tables = prepared.table_locks().chain(key_tables);
+    let (core, mut tables) = (&backend.core, tables.map(|(table, _)| (backend.database.oid.0, table.0)));
     match core.catalog_cache() {
         Some(cache) => !tables.any(|table| cache.locks.is_closed(table)),
         None => {
@@ -221,7 +220,7 @@ impl LockList {
                 }
                 std::mem::swap(&mut active.txn, proxy);
             }
-            is_held = self.tables.iter().all(|it| core.grantor.has_honoured((self.database, it.oid), it.version))
+            is_held = self.tables.iter().all(|it| core.grantor.has_honoured(self.database, it))
                 && self.acquire(&core, &mut active.txn);
             self.show_in(&backend.activity, active.txn.id());
             assign::apply_lock_timeout(&backend.settings, &mut backend.state);

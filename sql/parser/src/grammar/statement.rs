@@ -49,12 +49,12 @@ const CHANGE: Privileges = Privileges::UPDATE.and(Privileges::DELETE).and(Privil
 const TABLE_LOCKS: &[(&[&str], TableLock, Privileges)] = &[
     (&["access", "share"], TableLock::Shared, Privileges::SELECT),
     (&["access", "exclusive"], TableLock::Exclusive, CHANGE),
-    (&["row", "share"], TableLock::Shared, CHANGE),
-    (&["row", "exclusive"], TableLock::Shared, CHANGE.and(Privileges::INSERT)),
+    (&["row", "share"], TableLock::RowShare, CHANGE),
+    (&["row", "exclusive"], TableLock::RowExclusive, CHANGE.and(Privileges::INSERT)),
     (&["share", "update", "exclusive"], TableLock::OneAtATime, CHANGE),
-    (&["share", "row", "exclusive"], TableLock::Exclusive, CHANGE),
-    (&["share"], TableLock::Exclusive, CHANGE),
-    (&["exclusive"], TableLock::Exclusive, CHANGE),
+    (&["share", "row", "exclusive"], TableLock::ShareRowExclusive, CHANGE),
+    (&["share"], TableLock::Share, CHANGE),
+    (&["exclusive"], TableLock::ExclusiveExceptReads, CHANGE),
 ];
 
 pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {

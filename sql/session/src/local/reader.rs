@@ -15,6 +15,7 @@ use cairn_sql_exec::execute::point_read::run_point_read;
 use cairn_sql_exec::execute::statements::{Completed, ResultOptions, send_deferred_notices};
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_exec::transaction::explicit_locks;
 use cairn_sql_exec::transaction::handover::{BackendImage, Mobility, has_run_statement};
 use cairn_sql_exec::transaction::on_reader;
 use cairn_sql_exec::transaction::state::TransactionState;
@@ -150,7 +151,7 @@ pub(crate) fn classify(backend: &Backend, prepared: &Prepared, options: ResultOp
 
 /// Modes change only before the first statement, so the primary core can begin the same transaction from them.
 #[inline]
-fn is_control(backend: &Backend, prepared: &Prepared) -> bool {
+pub(super) fn is_control(backend: &Backend, prepared: &Prepared) -> bool {
     match utility_of(prepared) {
         Some(Utility::Begin { .. }) => matches!(backend.state, TransactionState::Idle),
         Some(Utility::SetTransaction(_)) => backend.in_block() && !has_run_statement(backend),
@@ -176,7 +177,10 @@ pub(super) fn run(
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
     let admission = classify(backend, prepared, options);
-    if admission == Admission::Refused || on_reader::valid_guard(&backend.core).is_none() {
+    if admission == Admission::Refused
+        || on_reader::valid_guard(&backend.core).is_none()
+        || explicit_locks::may_block(&backend.core, backend.database.oid, prepared)
+    {
         return Err(Failure::Move);
     }
     let (mark, was_idle) = (client.mark(), matches!(backend.state, TransactionState::Idle));

@@ -91,7 +91,7 @@ impl Shop {
 }
 
 /// Waits until the rebalancer has copied a global table to the shards, so that each can run a join with it.
-fn wait_for_replicas(server: &Server, table: &str) {
+pub(crate) fn wait_for_replicas(server: &Server, table: &str) {
     let local = || server.connect().ok("select sum(local_transactions) from cairn_stat_shards").text();
     for customer in 1..=16 {
         eventually(60, "the shard has the global table", || {
