@@ -1,9 +1,10 @@
 //! A session on this core. Between operations it is in a slot from which a task removes it when the server terminates
 //! it, so a shutdown, DROP DATABASE or a leader change never waits for an idle client.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
 
 use cairn_base::LogIndex;
 use cairn_sql_session::CancelFlag;
@@ -12,11 +13,17 @@ use cairn_sql_wire::{GrantedSession, LeaderLease, Registration};
 use tokio::task::JoinHandle;
 
 use crate::statement::StatementCache;
-use crate::{Confirmation, Datum, Description, Mode, Notification, Result, Rows, Statement, TypeId};
+use crate::{
+    BatchSink, Confirmation, Datum, Description, Mode, Notification, Result, Rows, SqlError, Statement, TypeId,
+};
 
 pub(crate) struct Direct {
     slot: Rc<Cell<Option<Box<OpenSession>>>>,
     closer: JoinHandle<()>,
+    /// The task that `closer` wakes.
+    owner: Rc<RefCell<Waker>>,
+    /// Whether the session is shown as idle, and only its termination can end that.
+    is_idle: bool,
     cancel: CancelFlag,
     waits: Waits,
     lease: Option<Rc<dyn LeaderLease>>,
@@ -45,22 +52,40 @@ impl Direct {
         let (waits, statements, notifications) = (inner.waits(), StatementCache::new(), VecDeque::new());
         let open = OpenSession { inner, statements, notifications, _registration: registration };
         let slot = Rc::new(Cell::new(Some(Box::new(open))));
-        let (watched, flag) = (slot.clone(), cancel.clone());
+        let owner = Rc::new(RefCell::new(Waker::noop().clone()));
+        let (watched, flag, woken) = (slot.clone(), cancel.clone(), owner.clone());
         let closer = tokio::task::spawn_local(async move {
             flag.terminated().await;
             watched.take();
+            woken.borrow().wake_by_ref();
         });
-        Self { slot, closer, cancel, waits, lease, last_commit: LogIndex::ZERO, is_leadership_proven: false }
+        let last_commit = LogIndex::ZERO;
+        Self { slot, closer, owner, is_idle: false, cancel, waits, lease, last_commit, is_leadership_proven: false }
     }
 
     /// Takes the session for one operation.
     pub(crate) fn enter(&mut self) -> Result<SessionGuard<'_>> {
+        self.is_idle = false;
         match self.slot.take().filter(|_| !self.cancel.is_terminated()) {
             None => Err(self.cancel.error()),
             open => Ok(SessionGuard { owner: self, open }),
         }
     }
 
+    /// Returns whether the owner can wait with [`Self::poll_closed`] alone.
+    #[inline]
+    pub(crate) fn try_report_idle(&mut self) -> bool {
+        self.is_idle = self.is_idle || self.inspect(DirectSession::try_report_idle) == Some(true);
+        self.is_idle
+    }
+
+    #[inline]
+    pub(crate) fn poll_closed(&self, context: &Context<'_>) -> Poll<SqlError> {
+        self.owner.borrow_mut().clone_from(context.waker());
+        if self.is_closed() { Poll::Ready(self.cancel.error()) } else { Poll::Pending }
+    }
+
+    #[inline]
     pub(crate) fn is_closed(&self) -> bool {
         self.cancel.is_terminated()
     }
@@ -124,6 +149,24 @@ impl OpenSession {
         self.begin(begin)?;
         let prepared = self.prepare(statement).await?;
         self.inner.run(&prepared, params, command).await
+    }
+
+    /// Runs nothing if the statement must be prepared first.
+    pub(crate) async fn run_batch(
+        &mut self,
+        begin: Option<Mode>,
+        statement: &Statement,
+        params: &[Datum],
+        sink: &mut BatchSink<'_>,
+    ) -> Result<usize> {
+        if self.inner.take_slice_end() {
+            tokio::task::yield_now().await;
+        }
+        self.begin(begin)?;
+        match self.statements.get(statement) {
+            Some(prepared) if self.inner.is_current(prepared) => self.inner.run_batch(prepared, params, sink).await,
+            _ => Ok(0),
+        }
     }
 
     pub(crate) async fn script(&mut self, begin: Option<Mode>, sql: &str) -> Result<()> {

@@ -28,7 +28,7 @@ mod session;
 mod statement;
 
 pub use cairn_sql_session::Notification;
-pub use cairn_sql_session::direct::Rows;
+pub use cairn_sql_session::direct::{BatchSink, Rows};
 pub use cairn_sql_types::{Array, Datum, SqlError, SqlState, Type, TypeId};
 pub use cairn_sql_wire::ClientAddress;
 

@@ -6,7 +6,8 @@ use crate::direct::Direct;
 use crate::pipe::REVALIDATE;
 use crate::relayed::Relayed;
 use crate::{
-    Confirmation, Datum, Description, Notification, Operation, Result, Retry, Rows, SqlError, SqlState, Statement,
+    BatchSink, Confirmation, Datum, Description, Notification, Operation, Result, Retry, Rows, SqlError, SqlState,
+    Statement,
 };
 
 /// The access mode of a transaction.
@@ -47,6 +48,21 @@ impl Session {
     #[inline(never)]
     pub fn queue<'a>(&'a mut self, statement: &'a Statement, params: &'a [Datum]) -> Operation<'a, ()> {
         Box::pin(async move { self.execute(statement, params, false).await.map(drop) })
+    }
+
+    /// Runs a single-row statement of the open transaction for consecutive sets of parameters, at a lower cost for each
+    /// than [`Self::run`]. Returns the number of executions. It can end early for any reason, such as a lock, a violated
+    /// constraint or a relayed session. The caller then passes the next set to `run`, which waits or reports the error.
+    #[doc(hidden)]
+    pub async fn try_batch(
+        &mut self,
+        statement: &Statement,
+        params: &[Datum],
+        sink: &mut BatchSink<'_>,
+    ) -> Result<usize> {
+        let (Transport::Direct(direct), true) = (&mut self.transport, self.in_transaction) else { return Ok(0) };
+        let done = direct.enter()?.get().run_batch(self.pending_begin.take(), statement, params, sink).await;
+        done.map_err(|error| self.handle_error(error))
     }
 
     async fn execute(&mut self, statement: &Statement, params: &[Datum], needs_result: bool) -> Result<Rows> {
@@ -154,9 +170,14 @@ impl Session {
 
     /// Waits for a notification. An error means that the session has ended. The future may be dropped.
     pub async fn notification(&mut self) -> Result<Notification> {
+        if let Transport::Direct(direct) = &mut self.transport
+            && direct.try_report_idle()
+        {
+            return Err(std::future::poll_fn(|context| direct.poll_closed(context)).await);
+        }
         let received = match &mut self.transport {
-            Transport::Direct(direct) => direct.enter()?.get().notification().await,
-            Transport::Relayed(relayed) => relayed.notification().await,
+            Transport::Direct(direct) => Box::pin(direct.enter()?.get().notification()).await,
+            Transport::Relayed(relayed) => Box::pin(relayed.notification()).await,
         };
         received.map_err(|error| self.handle_error(error))
     }

@@ -10,6 +10,7 @@ use cairn_sql_exec::client::{Formats, NullClient};
 use cairn_sql_exec::client_ref::ClientRef;
 use cairn_sql_exec::core::activity;
 pub use cairn_sql_exec::core::waits::Waits;
+pub use cairn_sql_exec::execute::single_row::BatchSink;
 use cairn_sql_exec::execute::single_row::SingleRowRun;
 use cairn_sql_exec::execute::statements::{ResultOptions, is_plain_read};
 use cairn_sql_exec::execute::typed_rows::RowCollector;
@@ -109,7 +110,7 @@ impl DirectSession {
 
     /// Runs a [current](Self::is_current) statement, and commits it outside a block. `command` is for the audit log.
     pub async fn run(&mut self, prepared: &Rc<Prepared>, params: &[Datum], command: &str) -> Result<Rows, SqlError> {
-        let done = match self.start(prepared, params) {
+        let done = match self.start(prepared, params, 1) {
             Err(error) => Err(error.into()),
             Ok(()) if is_audited(&self.session.backend) => self.execute_audited(prepared, params, command).await,
             Ok(()) => self.execute(prepared, params).await,
@@ -126,8 +127,51 @@ impl DirectSession {
         Ok(rows)
     }
 
+    /// Runs a current statement inside a block for consecutive sets of parameters, as far as the single-row fast path
+    /// can without waiting. Returns the number of executions, which the statistics count as one call.
+    #[doc(hidden)]
+    pub async fn run_batch(
+        &mut self,
+        prepared: &Prepared,
+        params: &[Datum],
+        sink: &mut BatchSink<'_>,
+    ) -> Result<usize, SqlError> {
+        let Some(executions) = params.len().checked_div(prepared.params().len()) else { return Ok(0) };
+        if self.has_shards() {
+            return Ok(0);
+        }
+        let (started, backend) = (self.start(prepared, params, executions), &mut self.session.backend);
+        let is_usual = backend.in_block() && !is_audited(backend) && backend.session_state.get().cursors.is_empty();
+        let done = match (started, SingleRowRun::new(backend, prepared)) {
+            (Ok(()), Some(single)) if is_usual => single.run_batch(params, sink).await,
+            _ => return Ok(0),
+        };
+        let progress = match done {
+            Ok(progress) => progress,
+            Err(failure) => return Err(self.fail(&prepared.text, failure.into()).await),
+        };
+        if progress.executions > 0 {
+            let micros = cumulative::record(&mut self.session.backend, prepared, &prepared.text, progress.rows, true);
+            self.busy_micros += micros.max(1);
+        }
+        Ok(progress.executions)
+    }
+
+    /// Shows the session as idle, unless a timeout or a notification needs [`Session::idle`]. Returns whether it did.
+    #[doc(hidden)]
+    pub fn try_report_idle(&self) -> bool {
+        let backend = &self.session.backend;
+        let is_passive = matches!(backend.state, TransactionState::Idle)
+            && backend.settings.decoded().idle_session_timeout_ms == 0
+            && !backend.is_listening();
+        if is_passive {
+            self.session.report_idle();
+        }
+        is_passive
+    }
+
     /// Starts a statement, and checks its parameters as a Bind message would.
-    fn start(&mut self, prepared: &Prepared, params: &[Datum]) -> Result<(), SqlError> {
+    fn start(&mut self, prepared: &Prepared, params: &[Datum], executions: usize) -> Result<(), SqlError> {
         let backend = &mut self.session.backend;
         backend.begin_message()?;
         if !backend.in_block() {
@@ -136,11 +180,11 @@ impl DirectSession {
         }
         backend.record_execute_time();
         activity::report_active(backend, &prepared.text);
-        if params.len() != prepared.params().len() {
+        if params.len() != prepared.params().len() * executions {
             let message = format!("the statement needs {} parameters, not {}", prepared.params().len(), params.len());
             return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));
         }
-        for (value, ty) in params.iter().zip(prepared.params()) {
+        for (value, ty) in params.iter().zip(prepared.params().iter().cycle()) {
             check_text(value)?;
             if ty.said.domain.is_some() {
                 backend.with_eval_context(|context| portal::check_param_domain(context, *ty, value.clone()))?;

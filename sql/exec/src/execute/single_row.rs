@@ -3,8 +3,8 @@
 
 use std::rc::Rc;
 
-use cairn_sql_short::ShortPlan;
-use cairn_sql_types::Datum;
+use cairn_sql_short::{ExecContext, ShortPlan, Stop};
+use cairn_sql_types::{Datum, SqlError};
 
 use crate::auth::redact::redact;
 use crate::backend::Backend;
@@ -14,10 +14,25 @@ use crate::execute::driver::Run;
 use crate::execute::modify::{self, InputRows};
 use crate::execute::statements::{self, Completed};
 use crate::execute::typed_rows::Rows;
-use crate::failure::Failure;
+use crate::failure::{Failure, txn_error};
 use crate::plan::prepared::Prepared;
 use crate::settings::Executor;
 use crate::transaction::{in_doubt, locks};
+
+/// A batch ends once it has written this much, so that it does not hold the core.
+const BATCH_BYTES_MAX: usize = 256 << 10;
+
+/// Gets the row of each execution of a batch, if it has one. Returns whether the batch may continue.
+pub type BatchSink<'a> = dyn FnMut(Option<&[Datum]>) -> bool + 'a;
+
+/// The completed part of a batch.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct BatchProgress {
+    /// The number of executions.
+    pub executions: usize,
+    /// The rows that they have written or returned.
+    pub rows: u64,
+}
 
 /// One execution on the fast path.
 pub struct SingleRowRun<'a> {
@@ -88,4 +103,102 @@ impl<'a> SingleRowRun<'a> {
         backend.check_quotas()?;
         Ok(Some(rows.with_count(count)))
     }
+
+    /// Runs a query that locks no rows. Returns false if it would wait or fail; the caller then uses [`Self::run`].
+    #[inline]
+    pub fn try_read(self, params: &[Datum], rows: &mut Rows) -> Result<bool, SqlError> {
+        let Self { backend, prepared, plan } = self;
+        backend.ensure_transaction(None)?;
+        backend.begin_statement()?;
+        in_doubt::check_snapshot_covers_resolved_commits(backend, prepared)?;
+        rows.truncate(0);
+        let done = match locks::try_lock_statement_tables(backend, prepared)? {
+            Some(ticket) => Err(Stop::Wait(ticket)),
+            None => backend.run_on_core(|exec, _| plan.execute_single_row(exec, rows), params),
+        };
+        match done {
+            Ok(Some(_)) if !statements::needs_end_statement(backend) => {
+                backend.check_quotas()?;
+                return Ok(true);
+            }
+            Err(Stop::Wait(ticket)) => {
+                backend.core.with_shard(|shard| shard.cancel_wait(ticket));
+            }
+            _ => {}
+        }
+        statements::leave_snapshot_open(backend);
+        Ok(false)
+    }
+
+    /// Runs the statement for consecutive sets of parameters, with one check of its tables and triggers. It ends before
+    /// the first execution that must wait, fails or writes no row. The caller repeats that one by itself.
+    #[inline]
+    pub async fn run_batch(mut self, params: &[Datum], sink: &mut BatchSink<'_>) -> Result<BatchProgress, Failure> {
+        let progress = self.try_batch(params, sink)?;
+        let backend = self.backend;
+        if statements::needs_end_statement(backend) {
+            let deadline = backend.statement_deadline();
+            Box::pin(backend.end_statement(deadline, &mut NullClient)).await?;
+        }
+        backend.check_quotas()?;
+        Ok(progress)
+    }
+
+    fn try_batch(&mut self, params: &[Datum], sink: &mut BatchSink<'_>) -> Result<BatchProgress, SqlError> {
+        let (backend, prepared, plan) = (&mut *self.backend, self.prepared, &*self.plan);
+        backend.ensure_transaction(None)?;
+        backend.begin_statement()?;
+        in_doubt::check_snapshot_covers_resolved_commits(backend, prepared)?;
+        if let Some(ticket) = locks::try_lock_statement_tables(backend, prepared)? {
+            backend.core.with_shard(|shard| shard.cancel_wait(ticket));
+            statements::leave_snapshot_open(backend);
+            return Ok(BatchProgress::default());
+        }
+        if let Some(statement) = prepared.statement().filter(|_| !plan.is_read_only()) {
+            backend.check_tables_writable(command_name(statement), prepared.tables())?;
+        }
+        let replays = backend.offloaded.calls.set_enabled(false);
+        let progress = backend.run_on_core(|exec, _| execute_batch(plan, prepared, exec, sink), params);
+        backend.offloaded.calls.set_enabled(replays);
+        progress.map_err(txn_error)
+    }
+}
+
+/// Each execution is a statement of the transaction layer, so that it can be rolled back alone.
+fn execute_batch(
+    plan: &ShortPlan,
+    prepared: &Prepared,
+    exec: &mut ExecContext<'_>,
+    sink: &mut BatchSink<'_>,
+) -> Result<BatchProgress, cairn_txn::TxnError> {
+    let (mut progress, mut rows, all_params) = (BatchProgress::default(), Rows::default(), exec.params);
+    let bytes_max = exec.txn.memory_bytes() + BATCH_BYTES_MAX;
+    for params in all_params.chunks_exact(prepared.params().len()) {
+        exec.params = params;
+        rows.truncate(0);
+        let done = if progress.executions == 0 {
+            plan.execute_single_row(exec, &mut rows)
+        } else {
+            exec.shard.begin_statement(exec.txn)?;
+            plan.repeat_single_row(exec, &mut rows).map(Some)
+        };
+        match done {
+            Ok(Some(done)) if done.rows > 0 || prepared.query().is_some() => progress.rows += done.rows,
+            unfinished => {
+                if let Err(Stop::Wait(ticket)) = unfinished {
+                    exec.shard.cancel_wait(ticket);
+                }
+                if !exec.shard.resume_statement(exec.txn)? {
+                    exec.shard.restart_statement(exec.txn)?;
+                }
+                exec.shard.leave_snapshot_open(exec.txn);
+                break;
+            }
+        }
+        progress.executions += 1;
+        if !sink(rows.first()) || exec.txn.memory_bytes() > bytes_max {
+            break;
+        }
+    }
+    Ok(progress)
 }

@@ -35,9 +35,16 @@ impl ShortPlan {
         if plan.switches.iter().any(|at| switches[*at].1.test(&frame).unwrap_or(true)) {
             return Ok(None);
         }
+        self.repeat_single_row(context, sink).map(Some)
+    }
+
+    /// Executes the statement with further parameters, after [`Self::execute_single_row`] has found its triggers off.
+    #[doc(hidden)]
+    pub fn repeat_single_row(&self, context: &mut ExecContext<'_>, sink: &mut dyn RowSink) -> Result<Done, Stop> {
+        let Some(plan) = &self.without_triggers else { return self.execute_with_rows(context, &[], sink) };
         let done = single_row(plan, context, sink);
         context.scratch.reset();
-        done.map(Some)
+        done
     }
 }
 
