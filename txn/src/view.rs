@@ -52,6 +52,13 @@ impl SnapshotView {
         self
     }
 
+    /// Returns a copy whose reads are not recorded, for estimates.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unrecorded(&self) -> Self {
+        Self { reads: Arc::new(ReadLog::new(false, 0)), ..self.clone() }
+    }
+
     /// Returns the change feed, or `None` if none was requested before this view was created.
     pub fn feed(&self) -> Option<&Arc<ChangeFeed>> {
         self.feed.as_ref()
@@ -149,7 +156,7 @@ impl ViewCursor<'_> {
 impl Drop for ViewCursor<'_> {
     fn drop(&mut self) {
         if let Some(last) = self.pulled.upto() {
-            self.reads.with(|reads| reads.pulled(self.space, self.range, self.direction, last));
+            self.reads.with(|reads| reads.pulled(self.space, self.range, self.direction, last, None));
         }
     }
 }

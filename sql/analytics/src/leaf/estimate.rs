@@ -44,14 +44,16 @@ pub(crate) fn rows(source: &Source, run: &Run) -> usize {
 
 /// Estimates the rows of a table that satisfy all conditions, by sampling if the table is cached.
 pub(crate) fn passing_of(table: &Table, all: usize, access: &Access, conditions: &[Condition], run: &Run) -> usize {
-    let sampled = match conditions {
-        [] => None,
-        _ => run.cache.as_ref().and_then(|cache| sampled(table, &cache.sample(table), conditions, run)),
-    };
-    match sampled {
+    match cached_share(table, conditions, run).or_else(|| run.remote_selectivities.get(table, conditions, run)) {
         Some(share) => ((all as f64 * share).ceil() as usize).max(1),
         None => passing(all, Some(access), conditions),
     }
+}
+
+/// Returns the selectivity of the conditions, if there are any and the table is cached.
+pub(crate) fn cached_share(table: &Table, conditions: &[Condition], run: &Run) -> Option<f64> {
+    let cache = run.cache.as_ref().filter(|_| !conditions.is_empty())?;
+    sampled(table, &cache.sample(table), conditions, run)
 }
 
 /// Rows sampled from each part.

@@ -70,13 +70,18 @@ struct Terms {
     upper: Option<Datum>,
 }
 
-/// Chooses the best access path for the conditions.
+/// Chooses an access path by the form of the conditions.
 pub(crate) fn choose(table: &Table, conditions: &[Condition], run: &Run) -> Result<Access, SqlError> {
+    Ok(paths(table, conditions, run)?.swap_remove(0))
+}
+
+/// Returns the paths by the primary key and by each index that the conditions bound, the most promising first.
+pub(super) fn paths(table: &Table, conditions: &[Condition], run: &Run) -> Result<Vec<Access>, SqlError> {
     let mut terms: FxHashMap<usize, Terms> = FxHashMap::default();
     for condition in conditions {
         collect(&condition.tree, table, run, &mut terms);
     }
-    let mut best = try_index(table, None, &terms)?;
+    let mut paths = vec![try_index(table, None, &terms)?];
     let usable = |index: &&Arc<Index>| {
         index.is_total()
             && index.plain_columns().is_some()
@@ -85,11 +90,12 @@ pub(crate) fn choose(table: &Table, conditions: &[Condition], run: &Run) -> Resu
     };
     for index in table.indexes.iter().filter(usable) {
         let other = try_index(table, Some(index), &terms)?;
-        if merit(&other) > merit(&best) {
-            best = other;
+        if other.equal > 0 || other.ranged {
+            paths.push(other);
         }
     }
-    Ok(best)
+    paths.sort_by_key(|path| std::cmp::Reverse(merit(path)));
+    Ok(paths)
 }
 
 fn merit(access: &Access) -> (bool, usize, bool) {
@@ -294,6 +300,7 @@ pub(crate) fn row_key<'a>(
     key: &'a [u8],
     value: &'a [u8],
 ) -> Result<&'a [u8], SqlError> {
+    let value = index.primary_in(value)?;
     if !value.is_empty() {
         return Ok(value);
     }

@@ -16,6 +16,7 @@ pub(crate) mod estimate;
 mod file;
 pub(crate) mod key;
 mod prefetch;
+mod probe;
 pub(crate) mod source;
 mod stored;
 mod system_rows;
@@ -119,7 +120,10 @@ impl Leaf {
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         self.source.check(&self.run).map_err(wrap)?;
-        let access = self.access(&conditions)?;
+        let access = match (&self.source, limit) {
+            (Source::Table(table), None) => Some(probe::choose(table, &conditions, &self.run).map_err(wrap)?),
+            _ => self.access(&conditions)?,
+        };
         let schema = Arc::new(self.schema.project(&columns)?);
         let all = estimate::rows(&self.source, &self.run);
         let estimate = match (&self.source, &access) {
