@@ -8,9 +8,9 @@ use std::sync::Arc;
 use cairn_sql_binder::tree::{Expr, Statement};
 use cairn_sql_binder::utility::Utility;
 use cairn_sql_binder::{BindSettings, Binder};
-use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::role::Identity;
 use cairn_sql_catalog::schema::{Table, View, ViewSource};
+use cairn_sql_catalog::{Catalog, check_text};
 use cairn_sql_parser::{Parameter, Parameterized, ParsedStatement, parameterize, parse, with_escapes};
 use cairn_sql_short::{NotShort, PlanOptions, ShortPlan};
 use cairn_sql_types::kernel::EvalContext;
@@ -110,7 +110,28 @@ fn needs_literals(backend: &Backend, prepared: &Prepared) -> bool {
         }
         _ => short_plan(backend, prepared, false).is_ok_and(|plan| plan.finds_by_key()),
     };
-    tables.any(|table| table.indexes.iter().any(|index| index.has_constants())) && !finds_by_key()
+    tables.any(|table| prepared.statement().is_some_and(|statement| may_match_constants(statement, table)))
+        && !finds_by_key()
+}
+
+/// Returns whether a statement may compute something from a column that an index combines with constants. It compares
+/// only the positions of columns, so it errs towards `true`.
+fn may_match_constants(statement: &Statement, table: &Table) -> bool {
+    let texts: Vec<&str> =
+        table.indexes.iter().filter(|index| index.has_constants()).flat_map(|index| index.texts()).collect();
+    let (Statement::Query(query), false) = (statement, texts.is_empty()) else { return !texts.is_empty() };
+    let is_indexed = |expr: &Expr| {
+        let Expr::Column(_, at, _) = expr else { return false };
+        table.columns.get(*at).is_some_and(|column| texts.iter().any(|text| check_text::uses(text, &column.name)))
+    };
+    let mut levels = 0;
+    query.for_each_query(&mut |_| levels += 1);
+    query.any_expr(&mut |expr| {
+        // An outer level may compute from a column that an inner one only returns, and a boolean is a condition itself.
+        let mut is_found = (levels > 1 || expr.ty().id == TypeId::BOOL) && is_indexed(expr);
+        expr.for_each_child(&mut |child| is_found |= is_indexed(child));
+        is_found
+    })
 }
 
 /// Prepares a parameterized text. Returns `None` on any error, so that the caller binds the original text and

@@ -10,6 +10,7 @@
 //!
 //! - The binder receives each literal's own type ([`Parameter::Lifted`]), so overloads resolve as before.
 //! - Literals that the binder must see stay in the text: type modifiers, `date '...'`, `ORDER BY 1`.
+//! - `timestamptz '...'` becomes a cast of a parameter, because a plan with such a constant cannot be shared.
 //! - Statements in which the binder matches expressions against each other (GROUP BY, DISTINCT, windows, set
 //!   operations) are left unchanged.
 //! - So are texts with comments, parameters, escape strings or several statements.
@@ -145,6 +146,8 @@ struct Scanner<'a> {
     sorting: bool,
     /// A stack of the values that `sorting` had at each open parenthesis. The lowest bit is the innermost.
     sorting_outside: u128,
+    /// The depth of the sort key that the scanner is in, once a distance operator has shown that it is no position.
+    distance_depth: Option<u32>,
     /// The number of open parentheses.
     depth: u32,
     /// The number of open parentheses within a type modifier.
@@ -166,6 +169,7 @@ impl<'a> Scanner<'a> {
             previous: Previous::Operand,
             sorting: false,
             sorting_outside: 0,
+            distance_depth: None,
             depth: 0,
             modifier_depth: 0,
             type_word: false,
@@ -191,7 +195,7 @@ impl<'a> Scanner<'a> {
             let byte = self.byte(0);
             match byte {
                 _ if byte.is_ascii_whitespace() => self.at += 1,
-                b'\'' => self.string()?,
+                b'\'' => self.string(self.at)?,
                 b'"' => self.quoted()?,
                 b'0'..=b'9' => self.number(self.at)?,
                 b'.' if self.byte(1).is_ascii_digit() => self.number(self.at)?,
@@ -200,6 +204,14 @@ impl<'a> Scanner<'a> {
                 b'-' if self.byte(1) == b'-' => return None,
                 b'/' if self.byte(1) == b'*' => return None,
                 b'-' if self.is_sign() => self.number(self.at)?,
+                b'<' if self.sorting && b"-=#+".contains(&self.byte(1)) && self.byte(2) == b'>' => {
+                    self.distance_depth.get_or_insert(self.depth);
+                    self.token(Previous::Value, 3);
+                }
+                b',' => {
+                    self.distance_depth.take_if(|depth| *depth >= self.depth);
+                    self.token(Previous::Value, 1);
+                }
                 b'(' => self.open()?,
                 b')' | b']' => self.close(byte),
                 b'.' | b'[' => self.token(Previous::Operand, 1),
@@ -244,6 +256,7 @@ impl<'a> Scanner<'a> {
     fn close(&mut self, byte: u8) {
         if byte == b')' {
             self.modifier_depth = self.modifier_depth.saturating_sub(1);
+            self.distance_depth.take_if(|depth| *depth >= self.depth);
             self.depth = self.depth.saturating_sub(1);
             self.sorting = self.sorting_outside & 1 == 1;
             self.sorting_outside >>= 1;
@@ -252,7 +265,7 @@ impl<'a> Scanner<'a> {
     }
 
     fn may_parameterize(&self) -> bool {
-        self.previous == Previous::Value && !self.sorting && self.modifier_depth == 0
+        self.previous == Previous::Value && (!self.sorting || self.distance_depth.is_some()) && self.modifier_depth == 0
     }
 
     /// Replaces the bytes from `start` to the current offset with a parameter.
@@ -265,9 +278,8 @@ impl<'a> Scanner<'a> {
         (self.literals.len() <= LITERALS_MAX).then_some(())
     }
 
-    /// Scans `'text'`. Gives up on a literal that continues in another segment.
-    fn string(&mut self) -> Option<()> {
-        let start = self.at;
+    /// Scans `'text'`, whose literal begins at `start`. Gives up on a literal that continues in another segment.
+    fn string(&mut self, start: usize) -> Option<()> {
         let mut content = String::new();
         self.at += 1;
         loop {
@@ -360,6 +372,15 @@ impl<'a> Scanner<'a> {
         if matches!(self.byte(0), b'\'') || self.byte(0) == b'&' && matches!(self.byte(1), b'\'' | b'"') {
             return None;
         }
+        if self.bytes[start..self.at].eq_ignore_ascii_case(b"timestamptz")
+            && self.bytes[self.at..].starts_with(b" '")
+            && self.may_parameterize()
+        {
+            self.at += 1;
+            self.string(start)?;
+            self.out.push_str("::timestamptz ");
+            return Some(());
+        }
         self.previous = Previous::Operand;
         self.type_word = false;
         let length = self.at - start;
@@ -373,7 +394,7 @@ impl<'a> Scanner<'a> {
             b"group" | b"distinct" | b"over" | b"union" | b"intersect" | b"except" | b"having" | b"window"
             | b"into" | b"recursive" => self.refuse_unless_insert(&folded[..length]),
             b"order" => {
-                self.sorting = true;
+                (self.sorting, self.distance_depth) = (true, None);
                 Some(())
             }
             b"limit" | b"offset" => {
@@ -394,7 +415,7 @@ impl<'a> Scanner<'a> {
             }
             b"varchar" | b"char" | b"character" | b"varying" | b"numeric" | b"decimal" | b"dec" | b"float" | b"bit"
             | b"time" | b"timestamp" | b"timestamptz" | b"interval" | b"bpchar" | b"current_time"
-            | b"current_timestamp" | b"localtime" | b"localtimestamp" => {
+            | b"current_timestamp" | b"localtime" | b"localtimestamp" | b"vector" | b"halfvec" => {
                 self.type_word = true;
                 Some(())
             }
