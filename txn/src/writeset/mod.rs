@@ -161,7 +161,9 @@ impl WriteSet {
     pub(crate) fn write(&mut self, space: SpaceId, key: &[u8], value: Written<'_>) {
         self.used = true;
         let place = self.place_for(space, key);
-        let found = self.order.at(place).filter(|entry| self.compare(*entry, space, key) == Ordering::Equal);
+        let head = head(space, key);
+        let found =
+            self.order.with_head(place, head).filter(|entry| self.compare(*entry, space, key) == Ordering::Equal);
         self.bytes += key.len() + value.map_or(0, <[u8]>::len) + 2 * SPACE_BYTES;
         match found {
             Some(number) => {
@@ -174,7 +176,7 @@ impl WriteSet {
                 let key_at = self.arena.push(&space.0.to_be_bytes(), key);
                 let key_len = (SPACE_BYTES + key.len()) as u32;
                 let value = self.store(value);
-                self.order.insert(place, head(space, key), self.entries.len() as u32);
+                self.order.insert(place, head, self.entries.len() as u32);
                 self.entries.push(Entry { key_at, key_len, value, undo_link: 0 });
             }
         }
@@ -266,8 +268,10 @@ impl WriteSet {
 
     fn find(&self, space: SpaceId, key: &[u8]) -> Option<u32> {
         // COPY tests each key for a duplicate, and its keys often ascend.
-        let place = if self.entries.len() > 64 { self.place_for(space, key) } else { self.lower_bound(space, key) };
-        let entry = self.order.at(place)?;
+        let entry = match self.entries.len() > 64 {
+            true => self.order.with_head(self.place_for(space, key), head(space, key))?,
+            false => self.order.at(self.lower_bound(space, key))?,
+        };
         (self.compare(entry, space, key) == Ordering::Equal).then_some(entry)
     }
 

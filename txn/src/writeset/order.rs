@@ -75,6 +75,13 @@ impl Order {
         self.chunks.get(place.chunk)?.entries.get(place.slot).copied()
     }
 
+    /// Returns the entry at `place` if its key has this prefix. That saves reading most other keys.
+    #[inline]
+    pub(super) fn with_head(&self, place: Place, head: u128) -> Option<u32> {
+        let chunk = self.chunks.get(place.chunk)?;
+        (*chunk.heads.get(place.slot)? == head).then(|| chunk.entries[place.slot])
+    }
+
     /// Inserts `entry`, whose key has the prefix `head`, at `place`, which came from [`Self::lower_bound`].
     pub(super) fn insert(&mut self, place: Place, head: u128, entry: u32) {
         let Place { mut chunk, mut slot } = place;

@@ -58,28 +58,23 @@ pub(crate) async fn copy_out(
         client.copy_out_data(&encode_line(&out, format)?);
         out.clear();
     }
-    let mut copied = 0u64;
+    let (mut copied, mut texts) = (0u64, vec![Vec::new(); columns.len()]);
     while let Some(rows) = backend.interruptible(deadline, running.rows.next()).await? {
         let rows = rows?;
         copied += rows.len() as u64;
         for rows in rows.chunks(SEND_BATCH_ROWS) {
             backend.with_eval_context(|context| {
                 for row in rows {
-                    let mut texts = Vec::with_capacity(row.len());
-                    for (value, column) in row.iter().zip(&columns) {
-                        texts.push(match value {
-                            Datum::Null => None,
-                            value => {
-                                let mut text = Vec::new();
-                                guard::write_value(context.host, value, &mut text, |text| match format.binary {
-                                    true => send(context, column.ty.id, value, text),
-                                    false => output(context, column.ty.id, value, text),
-                                })?;
-                                Some(text)
-                            }
-                        });
+                    for ((value, column), text) in row.iter().zip(&columns).zip(&mut texts) {
+                        text.clear();
+                        if !value.is_null() {
+                            guard::write_value(context.host, value, text, |text| match format.binary {
+                                true => send(context, column.ty.id, value, text),
+                                false => output(context, column.ty.id, value, text),
+                            })?;
+                        }
                     }
-                    let fields = texts.iter().map(Option::as_deref);
+                    let fields = row.iter().zip(&texts).map(|(value, text)| (!value.is_null()).then_some(&text[..]));
                     match format.binary {
                         true => {
                             write_row(&mut out, fields);
@@ -113,7 +108,9 @@ fn copy_query(
     columns: &[usize],
 ) -> Result<(Query, Option<Rc<Prepared>>), SqlError> {
     let catalog = backend.catalog();
-    let text = format!("SELECT {} FROM {}", column_list(table, columns), copy_table_name(&catalog, table));
+    // A scan with a limit bypasses the column cache, which a dump would otherwise fill with every table.
+    let limit = if table.clusters.is_empty() { format!(" LIMIT {}", i64::MAX / 2) } else { String::new() };
+    let text = format!("SELECT {} FROM {}{limit}", column_list(table, columns), copy_table_name(&catalog, table));
     let prepared = prepare::prepare_one(backend, &text, &[])?;
     let query = prepared.query().ok_or_else(|| SqlError::internal("generated SELECT for COPY is not a query"))?.clone();
     Ok((query, Some(prepared)))

@@ -17,7 +17,16 @@ pub fn write_line<'a>(out: &mut Vec<u8>, fields: impl Iterator<Item = Option<&'a
     out.push(b'\n');
 }
 
+/// Tests all bytes without a branch, so that the compiler uses SIMD instructions.
+#[inline]
+fn contains(bytes: &[u8], is_special: impl Fn(u8) -> bool) -> bool {
+    bytes.iter().fold(false, |found, byte| found | is_special(*byte))
+}
+
 fn text_field(out: &mut Vec<u8>, bytes: &[u8], format: &CopyFormat) {
+    if !contains(bytes, |byte| (byte <= b'\r') | (byte == b'\\') | (byte == format.delimiter)) {
+        return out.extend_from_slice(bytes);
+    }
     for &byte in bytes {
         match byte {
             8 => out.extend_from_slice(b"\\b"),
@@ -34,8 +43,8 @@ fn text_field(out: &mut Vec<u8>, bytes: &[u8], format: &CopyFormat) {
 }
 
 fn csv_field(out: &mut Vec<u8>, bytes: &[u8], format: &CopyFormat, force: bool) {
-    let special = |byte: &u8| matches!(byte, b'\n' | b'\r') || *byte == format.delimiter || *byte == format.quote;
-    let quote = force || bytes == format.null.as_bytes() || bytes == b"\\." || bytes.iter().any(special);
+    let special = |byte: u8| (byte == b'\n') | (byte == b'\r') | (byte == format.delimiter) | (byte == format.quote);
+    let quote = force || bytes == format.null.as_bytes() || bytes == b"\\." || contains(bytes, special);
     if !quote {
         return out.extend_from_slice(bytes);
     }

@@ -2,10 +2,12 @@
 //! the dictionary for each token type. Each language has one of both, with PostgreSQL 15's OIDs.
 
 use std::borrow::Cow;
+use std::cell::RefCell;
+use std::hash::BuildHasher;
 use std::sync::OnceLock;
 
 use rust_stemmers::{Algorithm, Stemmer};
-use rustc_hash::FxHashSet;
+use rustc_hash::{FxBuildHasher, FxHashSet};
 
 use super::LEXEME_BYTES_MAX;
 use super::parser::{Ctype, Parser, TokenType};
@@ -15,6 +17,10 @@ use crate::functions::lower;
 
 /// Longer words are only converted to lower case.
 const STEMMED_BYTES_MAX: usize = 1000;
+
+/// The number of words whose stems a thread remembers, and their greatest length.
+const CACHED_STEMS: usize = 2048;
+const CACHED_BYTES_MAX: usize = 32;
 
 /// The number of occurrences at which a document's duplicates are removed. All positions beyond the greatest one are
 /// equal, so a document that then has more than half as many exceeds the size limit of `tsvector`.
@@ -158,10 +164,38 @@ impl Language {
         if word.is_empty() || stop_words.contains(&*word) {
             return None;
         }
-        let stem =
-            self.stemmer.filter(|_| word.len() <= STEMMED_BYTES_MAX).and_then(|algorithm| stem(algorithm, &word));
+        let stem = self
+            .stemmer
+            .filter(|_| word.len() <= STEMMED_BYTES_MAX)
+            .and_then(|algorithm| cached_stem(algorithm, &word));
         Some(stem.filter(|stem| !stem.is_empty()).map_or(word, Cow::Owned))
     }
+}
+
+/// A word and the result of [`stem`].
+#[derive(Clone, Default)]
+struct CachedStem {
+    algorithm: Option<Algorithm>,
+    word: String,
+    stem: Option<String>,
+}
+
+thread_local! {
+    /// The last word with each hash. A few words make up most of any text.
+    static STEMS: RefCell<Vec<CachedStem>> = RefCell::new(vec![CachedStem::default(); CACHED_STEMS]);
+}
+
+fn cached_stem(algorithm: Algorithm, word: &str) -> Option<String> {
+    if word.len() > CACHED_BYTES_MAX {
+        return stem(algorithm, word);
+    }
+    STEMS.with_borrow_mut(|stems| {
+        let cached = &mut stems[FxBuildHasher.hash_one(word) as usize % CACHED_STEMS];
+        if cached.algorithm != Some(algorithm) || cached.word != word {
+            *cached = CachedStem { algorithm: Some(algorithm), word: word.to_owned(), stem: stem(algorithm, word) };
+        }
+        cached.stem.clone()
+    })
 }
 
 /// Returns a word's stem, or `None` if it is the word itself. PostgreSQL 15 has a later version of Snowball than the
