@@ -1,4 +1,4 @@
-//! Approximate vector search, and the growth of its tree under concurrent writers.
+//! Approximate and exact vector search, and the growth of its tree under concurrent writers.
 
 use cairn_tests::{Client, ENGINES, Server};
 
@@ -55,9 +55,9 @@ fn an_approximate_search_finds_most_rows_and_fills_its_limit_in_order() {
         let [found, exact] = ["", "+ 0"].map(|added| client.ok(&nearest("id % 299 < 1", 7, added)).text());
         assert_eq!(found, exact);
 
-        // Only an exact search reads distant partitions.
+        // Neither search reads distant partitions.
         for (id, setting, factor, conflicts) in
-            [(4000, "on", -1, false), (4001, "off", -1, true), (4002, "on", 1, true)]
+            [(4000, "on", -1, false), (4001, "off", -1, false), (4002, "on", 1, true), (4003, "off", 1, true)]
         {
             client.ok(&format!("begin; set local cairn.approximate_search = {setting}; {}", nearest("true", 7, "")));
             writer.ok(&format!("insert into item values ({id}, embed(7) * array_fill({factor}, '{{8}}')::vector)"));
@@ -86,5 +86,28 @@ fn writers_neither_wait_for_a_split_nor_lose_entries() {
         first.ok("set hnsw.ef_search = 100");
         let [found, exact] = ["", "+ 0"].map(|added| first.ok(&nearest("true", 601, added)).text());
         assert_eq!(found, exact);
+    }
+}
+
+#[test]
+fn an_exact_search_that_skips_partitions_equals_a_scan() {
+    let server = Server::start(&[]);
+    let mut client = create_items(&server, "memtx");
+    // The lengths differ widely, and so do the errors of the codes.
+    let scaled = "embed(i) * array_fill(10 ^ (i % 3 * (i % 2)), '{8}')::vector";
+    client.ok(&format!(
+        "insert into item select i, {scaled} from generate_series(1, 2500) i; reset cairn.approximate_search;
+         create index on item using hnsw (v vector_cosine_ops); create index on item using hnsw (v vector_l1_ops)"
+    ));
+    client.ok("analyze item");
+    let operands =
+        client.ok(&format!("select {scaled} + embed(i % 2 * i * 7) from generate_series(9001, 9012) i")).text();
+    for (operand, operator) in operands.split(';').flat_map(|own| ["<->", "<=>", "<+>"].map(|operator| (own, operator)))
+    {
+        let query =
+            |added: &str| format!("select id from item order by (v {operator} '{operand}') {added}, 1 limit 25");
+        let (found, read) = with_rows_read(&mut client, &query(""));
+        assert!(read < 2500, "{}", query(""));
+        assert_eq!(found, client.ok(&query("+ 0")).text(), "{}", query(""));
     }
 }

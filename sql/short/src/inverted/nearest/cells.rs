@@ -1,6 +1,6 @@
 //! Best-first search of shapes. The curve positions of a level form a binary tree, whose nodes are rectangles. The
-//! search reads both ends of the nearest unread key range, and splits the rest at the first bit in which they differ,
-//! so it visits no empty node.
+//! search reads both ends of the nearest unread key range, and splits the rest at the first bit in which they differ.
+//! It halves the nearer part a few more times without reading it, because a seek costs as much as many entries.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -18,7 +18,10 @@ use crate::inverted::region::key_range;
 use crate::inverted::tokens::{NULL, float_ordinal, split_token};
 
 /// The number of entries that are read from the start of a cell before it is split.
-const CELL_ENTRIES: usize = 6;
+const CELL_ENTRIES: usize = 12;
+
+/// The most parts of one split. Some may be empty, and cost a seek for nothing.
+const PARTS_MAX: usize = 7;
 
 /// A range of entries, with a lower bound of their distances.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -66,21 +69,39 @@ impl Cells {
         Ok(entries)
     }
 
-    /// Divides the entries of a cell from `first` to `last`.
-    fn split(&self, cell: &Cell, first: &[u8], last: &[u8]) -> Result<Vec<Cell>, Stop> {
+    /// Divides the entries of a cell from `first` to `last`. Those from `read` up to `first` have been read.
+    fn split(&self, cell: &Cell, [read, first, last]: [&[u8]; 3]) -> Result<Vec<Cell>, Stop> {
         let place_of = |entry: &[u8]| split_token(KeyClass::Geometry, &entry[1..]).map(|(token, _)| place(token));
-        let part = |start: Vec<u8>, end: Vec<u8>, own| Cell { bound: self.bound_within(cell, own), start, end };
-        let (start, end) = (first.to_vec(), [last, &[0]].concat());
-        let (middle, lower, upper) = match (place_of(first)?, place_of(last)?) {
-            _ if first[1] != last[1] => (vec![first[0], first[1] + 1], None, None),
-            (Some((level, low)), Some((_, high))) if low != high => {
-                let bit = (low ^ high).ilog2();
-                let middle = [&first[..1], &token_start(level, (high >> bit) << bit)[..]].concat();
-                (middle, Some(Rectangle::of_cell(level, low, bit)), Some(Rectangle::of_cell(level, high, bit)))
-            }
-            (same, _) => return Ok(vec![part(start, end, same.map(|(level, own)| Rectangle::of_cell(level, own, 0)))]),
+        let mut rest = Cell { bound: cell.bound, start: first.to_vec(), end: [last, &[0]].concat() };
+        if first[1] != last[1] {
+            let middle = vec![first[0], first[1] + 1];
+            let end = std::mem::replace(&mut rest.end, middle.clone());
+            return Ok(vec![rest, Cell { bound: cell.bound, start: middle, end }]);
+        }
+        let (Some((level, mut low)), Some((_, mut high))) = (place_of(first)?, place_of(last)?) else {
+            return Ok(vec![rest]);
         };
-        Ok(vec![part(start, middle.clone(), lower), part(middle, end, upper)])
+        let bound = |position, bits| self.bound_within(cell, Some(Rectangle::of_cell(level, position, bits)));
+        // One read probably covers a part of this length.
+        let short = place_of(read)?.map_or(0, |(_, position)| low.saturating_sub(position));
+        let mut parts = Vec::new();
+        rest.bound = bound(low, 0);
+        while low < high && (parts.is_empty() || high - low > short && parts.len() + 1 < PARTS_MAX) {
+            let bit = (low ^ high).ilog2();
+            let position = (high >> bit) << bit;
+            let middle = [&first[..1], &token_start(level, position)[..]].concat();
+            let lower = Cell { bound: bound(low, bit), start: rest.start, end: middle.clone() };
+            let upper = Cell { bound: bound(high, bit), start: middle, end: rest.end };
+            if lower.bound <= upper.bound {
+                parts.push(upper);
+                (rest, high) = (lower, position - 1);
+            } else {
+                parts.push(lower);
+                (rest, low) = (upper, position);
+            }
+        }
+        parts.push(rest);
+        Ok(parts)
     }
 }
 
@@ -94,7 +115,7 @@ impl Frontier for Cells {
         let (entries, mut parts) = (self.read(exec, cell, Direction::Forward, CELL_ENTRIES + 1)?, Vec::new());
         if let Some(first) = entries.get(CELL_ENTRIES) {
             let last = self.read(exec, cell, Direction::Backward, 1)?;
-            parts = self.split(cell, first, last.first().unwrap_or(first))?;
+            parts = self.split(cell, [&entries[0], first, last.first().unwrap_or(first)].map(Vec::as_slice))?;
         }
         for entry in entries.iter().take(CELL_ENTRIES) {
             let (token, key) = split_token(KeyClass::Geometry, &entry[1..])?;

@@ -114,6 +114,8 @@ impl NearestScan {
         if let Some((_, limit)) = approximate {
             (self.progress.is_approximate, self.progress.missing) = (true, limit);
             search.widen(limit);
+        } else if !cx.exec.txn.has_writes() {
+            search.prune();
         }
         Ok(Box::new(search))
     }

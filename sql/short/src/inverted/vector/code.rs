@@ -79,6 +79,23 @@ impl<'a> Code<'a> {
         (self.square + other.square - 2.0 * self.product(other)).max(0.0)
     }
 
+    /// Returns a lower bound of the distance from its vector to every vector whose code is at least as near to the
+    /// centroid `own` as to `rival`. Those lie beyond the plane halfway between the centroids.
+    pub(super) fn partition_bound(self, own: Code<'_>, rival: Code<'_>, metric: Metric) -> f64 {
+        let rounding = 1e-9 * (self.square + own.square + rival.square) + f64::MIN_POSITIVE;
+        let excess = self.squared_distance(own) - self.squared_distance(rival) - rounding;
+        let to_plane = excess / (2.0 * (own.squared_distance(rival) + rounding).sqrt());
+        // The error of a code is below this multiple of its greatest element, which exceeds ours by at most the distance.
+        let error = (self.steps.len() as f64).sqrt() * (0.5 / 127.0 + 3.0 * ROUNDING);
+        let euclidean = (to_plane - self.error - error * 127.0 * self.scale) / (1.0 + error);
+        match metric {
+            _ if self.steps.len() != own.steps.len() => f64::NEG_INFINITY,
+            Metric::Cosine => euclidean.max(0.0).powi(2) / 2.0 - ROUNDING,
+            Metric::L2 | Metric::L1 => euclidean,
+            _ => f64::NEG_INFINITY,
+        }
+    }
+
     /// Returns a lower bound of the distance between the vectors of two codes.
     pub(super) fn distance_bound(self, other: Code<'_>, metric: Metric) -> f64 {
         let (own_length, other_length) = (self.square.sqrt(), other.square.sqrt());

@@ -1,5 +1,6 @@
-//! Searches of a vector index. An exact search reads all codes. An approximate one descends the tree with a beam, and
-//! then reads partitions in the order of their centroids until it has spent its budget of entries.
+//! Searches of a vector index. An exact search reads partitions in the order of a lower bound of their distances, so it
+//! skips distant clusters. An approximate one descends the tree with a beam, and then reads partitions in the order of
+//! their centroids until it has spent its budget of entries.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -15,7 +16,7 @@ use cairn_txn::Direction;
 use smallvec::SmallVec;
 
 use super::code::{Code, encode};
-use super::kmeans::centroids;
+use super::kmeans::{centroids, nearest};
 use super::{CODED, NULL, UNCODED, VectorTree, centroids_key, entry_key};
 use crate::api::{ExecContext, Stop};
 use crate::inverted::nearest::{Frontier, NULL_RANK, Queue, Rank};
@@ -56,7 +57,7 @@ pub(in crate::inverted) fn approximate_budget(
 /// A partition whose entries have not been read.
 #[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Partition {
-    /// The distance of its centroid, or of a nearer one of its children.
+    /// The distance of its centroid, or of a nearer one of its children. In an exact search, the lower bound.
     rank: Rank,
     path: SmallVec<[u8; 16]>,
     /// Whether its children have been queued.
@@ -111,6 +112,15 @@ impl VectorSearch {
         }
     }
 
+    /// Makes an exact search follow the tree instead of reading all codes. The transaction must have no writes, because
+    /// its own entries can be below a split that its snapshot does not include.
+    pub(in crate::inverted) fn prune(&mut self) {
+        if self.query.is_some() && self.tree.metric != Metric::NegativeInnerProduct {
+            self.runs.pop();
+            self.partitions.push(Reverse(Partition::default()));
+        }
+    }
+
     fn entries_wanted(&self) -> usize {
         self.budget.unwrap_or(0).max(self.wanted_rows.saturating_mul(ENTRIES_PER_ROW))
     }
@@ -119,19 +129,22 @@ impl VectorSearch {
         let (Some(query), false) = (&self.query, parent.is_expanded) else { return Ok(Vec::new()) };
         let (query, mut stored) = (Code::parse(query)?, Vec::new());
         // The transaction's own entries can be below a split that its snapshot does not include.
-        let reading = if exec.txn.has_writes() { Reading::Locked } else { Reading::Snapshot };
+        let reading = if self.budget.is_some() && exec.txn.has_writes() { Reading::Locked } else { Reading::Snapshot };
         if !self.tree.get(exec.shard, exec.txn, reading, &centroids_key(&parent.path), &mut stored)? {
             return Ok(Vec::new());
         }
+        let centroids = centroids(&stored)?;
+        let rival = self.budget.is_none().then(|| centroids[nearest(&centroids, query)]);
         let child = |(centroid, at): (Code<'_>, u8)| Partition {
-            rank: float_ordinal(match self.tree.metric {
-                Metric::NegativeInnerProduct => -query.product(centroid),
-                _ => query.squared_distance(centroid),
-            }),
+            rank: match (rival, self.tree.metric) {
+                (Some(rival), metric) => float_ordinal(query.partition_bound(centroid, rival, metric)).max(parent.rank),
+                (None, Metric::NegativeInnerProduct) => float_ordinal(-query.product(centroid)),
+                (None, _) => float_ordinal(query.squared_distance(centroid)),
+            },
             path: parent.path.iter().copied().chain([at]).collect(),
             is_expanded: false,
         };
-        Ok(centroids(&stored)?.into_iter().zip(0..=u8::MAX).map(child).collect())
+        Ok(centroids.into_iter().zip(0..=u8::MAX).map(child).collect())
     }
 
     /// Expands one partition of the beam. After the last one, the nearest children form the beam.
@@ -197,6 +210,8 @@ impl Frontier for VectorSearch {
             Some(0)
         } else if self.partitions.is_empty() {
             self.runs.first().map(|_| NULL_RANK)
+        } else if self.budget.is_none() {
+            self.partitions.peek().map(|Reverse(nearest)| nearest.rank)
         } else {
             Some(if self.read_entries < self.entries_wanted() { 0 } else { float_ordinal(f64::MAX) })
         }
