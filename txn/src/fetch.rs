@@ -26,6 +26,7 @@ enum What {
     Decision(TxnId),
     Key(Vec<u8>),
     Keys(Vec<Vec<u8>>),
+    Several(Vec<ReadTask>),
     Range {
         range: OwnedRange,
         direction: Direction,
@@ -86,6 +87,17 @@ impl ReadTask {
         self
     }
 
+    /// Adds reads that will probably miss the cache next. They run first, so that they cannot evict this task's rows.
+    #[doc(hidden)]
+    pub fn with_others(self, mut others: Vec<Self>) -> Self {
+        if others.is_empty() || self.awaited_part().is_some() {
+            return self;
+        }
+        let (engine, space, at) = (self.engine.clone(), self.space, self.at);
+        others.push(self);
+        Self { engine, space, at, what: What::Several(others) }
+    }
+
     /// Returns the space that the task reads.
     pub fn space(&self) -> SpaceId {
         self.space
@@ -95,6 +107,7 @@ impl ReadTask {
     pub fn run(&self) -> Result<usize, EngineError> {
         match &self.what {
             What::Decision(_) => Ok(0),
+            What::Several(tasks) => tasks.iter().map(Self::run).sum(),
             What::Key(key) => {
                 let mut row = Vec::new();
                 Ok(usize::from(self.engine.get(self.space, key, self.at, &mut row)?))
@@ -143,6 +156,7 @@ impl fmt::Debug for ReadTask {
             What::Decision(_) => "decision",
             What::Key(_) => "key",
             What::Keys(_) => "keys",
+            What::Several(_) => "several reads",
             What::Range { .. } => "range",
         };
         write!(f, "ReadTask({what} of {:?} at {})", self.space, self.at.0)

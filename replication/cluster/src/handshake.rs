@@ -64,6 +64,12 @@ pub(crate) struct Hello {
     /// Whether the sender can read indexes of key format 2.
     #[serde(default)]
     pub(crate) reads_key_format_2: bool,
+    /// The newest key format that the sender can read. Releases before format 3 omit it.
+    #[serde(default)]
+    pub(crate) key_format: Option<u32>,
+    /// Whether the sender enforces all constraints of remote tables that only coordinators check.
+    #[serde(default)]
+    pub(crate) enforces_constraints: bool,
     /// Whether the sender can load a snapshot with history.
     #[serde(default)]
     pub(crate) reads_history: bool,
@@ -383,6 +389,8 @@ pub(crate) async fn dial(
         reads_client: true,
         coordinates: true,
         reads_key_format_2: true,
+        key_format: Some(cairn_sql_session::KEY_FORMAT),
+        enforces_constraints: true,
         reads_history: true,
         service: credentials.service.clone(),
         request,

@@ -120,7 +120,13 @@ impl PeerListener {
         incoming.audit = self.replica.audit_log().and_then(|log| AuditedCommand::of(log, &request, &incoming));
         match request {
             Request::Messages(address) => {
-                self.replica.is_outdated.borrow_mut().insert(from, !incoming.hello.reads_key_format_2);
+                let key_format = incoming.hello.key_format.unwrap_or(1 + u32::from(incoming.hello.reads_key_format_2));
+                self.replica.key_formats.borrow_mut().insert(from, key_format);
+                self.replica
+                    .catalog_lease
+                    .enforces_constraints
+                    .borrow_mut()
+                    .insert(from, incoming.hello.enforces_constraints);
                 let source = access_sync::source(&self.identity.cluster, from);
                 let _declared =
                     incoming.hello.access.take().map(|policy| self.replica.router.access.declare(source, policy));

@@ -98,8 +98,8 @@ pub struct Replica {
     note: LogNote,
     pub(crate) tiers: Rc<RemoteSets>,
     pub(crate) catalog_lease: CatalogLease,
-    /// For each member that has connected, whether its release cannot read key format 2.
-    pub(crate) is_outdated: RefCell<BTreeMap<u64, bool>>,
+    /// For each member that has connected, the newest key format that its release reads.
+    pub(crate) key_formats: RefCell<BTreeMap<u64, u32>>,
     /// The lease as the leader's reader cores see it.
     shared_lease: RefCell<Option<Arc<SharedLease>>>,
     /// A received snapshot supersedes the engines and the log, so the replica takes no further part in Raft.
@@ -170,7 +170,7 @@ impl Replica {
             note,
             tiers,
             catalog_lease: CatalogLease::default(),
-            is_outdated: RefCell::default(),
+            key_formats: RefCell::default(),
             shared_lease: RefCell::default(),
             is_superseded: Cell::new(false),
         })
@@ -442,9 +442,14 @@ impl Replica {
         Ok(true)
     }
 
-    fn has_outdated_member(&self) -> bool {
-        let (group, is_outdated) = (self.group(), self.is_outdated.borrow());
-        group.members().present().any(|member| !member.arbiter && is_outdated.get(&member.id) == Some(&true))
+    fn common_key_format(&self) -> Option<u32> {
+        let (group, formats) = (self.group(), self.key_formats.borrow());
+        group
+            .members()
+            .present()
+            .filter(|member| !member.arbiter)
+            .filter_map(|member| formats.get(&member.id).copied())
+            .min()
     }
 
     /// Opens the database for writing and starts to serve clients.
@@ -456,7 +461,7 @@ impl Replica {
         self.serving_term.set(self.group.borrow().status().term);
         lease.bind_to(&core);
         let replica = Rc::downgrade(self);
-        core.watch_outdated_replicas(Box::new(move || replica.upgrade().is_some_and(|own| own.has_outdated_member())));
+        core.watch_key_formats(Box::new(move || replica.upgrade()?.common_key_format()));
         catalog_lease::grant(self, &core, lease, self.serving_term.get())?;
         self.shared_lease.replace(shared_lease);
         crate::access_sync::maintain(self, &core);

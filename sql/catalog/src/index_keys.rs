@@ -1,16 +1,20 @@
 //! The kind of entries that an index stores. It is chosen when the index is built and recorded in its definition, so an
-//! index keeps its format until REINDEX. An index gets format 2 only if it needs it, because earlier releases refuse
-//! it.
+//! index keeps its format until REINDEX. An index gets a later format only if it needs it, because earlier releases
+//! refuse it.
 
-use cairn_sql_types::TypeId;
 use cairn_sql_types::inverted::Class;
 use cairn_sql_types::key::is_indexable;
 use cairn_sql_types::packed::vector::Metric;
+use cairn_sql_types::{SqlError, SqlState, TypeId};
 
 use crate::schema::{Index, IndexColumn, Method, Table};
 
 /// The newest value of [`Index::key_format`].
-pub const KEY_FORMAT: u32 = 2;
+pub const KEY_FORMAT: u32 = INCLUDE_FORMAT;
+
+/// The format that has all classes of [`KeyClass`], and that of a B-tree index whose values have its INCLUDE columns.
+const CLASSES_FORMAT: u32 = 2;
+const INCLUDE_FORMAT: u32 = 3;
 
 /// How an inverted index converts the values of one column to tokens. Format 1 has only [`KeyClass::Hashed`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,12 +39,31 @@ impl Index {
     pub fn choose_format(&mut self, table: &Table) {
         let classes: Vec<KeyClass> = self.columns.iter().filter_map(|key| newest_class(self, key, table)).collect();
         let is_btree = self.method == Method::Brin && matches!(&self.columns[..], [key] if is_short(key.ty(table).id));
-        let needs_newest = match self.is_exclusion() {
+        let needs_classes = match self.is_exclusion() {
             true => overlap_column(self, table).is_some(),
             false => classes.iter().any(|class| !matches!(class, KeyClass::Hashed(_))),
         };
         self.inverted = !classes.is_empty() && !is_btree && !self.is_exclusion();
-        self.key_format = if needs_newest { KEY_FORMAT } else { 1 };
+        let can_include = self.method == Method::Btree && !self.is_exclusion() && !self.deferral.is_deferrable();
+        self.key_format = match needs_classes {
+            true => CLASSES_FORMAT,
+            false if can_include && !self.include.is_empty() => INCLUDE_FORMAT,
+            false => 1,
+        };
+    }
+
+    /// Returns whether the values of its entries contain the INCLUDE columns.
+    #[doc(hidden)]
+    #[inline]
+    pub fn stores_included(&self) -> bool {
+        self.key_format == INCLUDE_FORMAT
+    }
+
+    /// Returns the primary key in the value of a unique entry, and nothing for another entry.
+    #[doc(hidden)]
+    #[inline]
+    pub fn primary_in<'v>(&self, value: &'v [u8]) -> Result<&'v [u8], SqlError> {
+        if self.stores_included() { Ok(split_included(value)?.0) } else { Ok(value) }
     }
 
     /// Returns whether CREATE INDEX and REINDEX give the index entries.
@@ -70,6 +93,15 @@ impl Index {
     pub fn exclusion_token(&self, table: &Table) -> Option<(usize, KeyClass)> {
         overlap_column(self, table).filter(|_| self.key_format > 1)
     }
+}
+
+/// Splits a value with INCLUDE columns into [`Index::primary_in`] and the row of those columns.
+#[doc(hidden)]
+pub fn split_included(value: &[u8]) -> Result<(&[u8], &[u8]), SqlError> {
+    value
+        .split_first_chunk::<2>()
+        .and_then(|(length, rest)| rest.split_at_checked(usize::from(u16::from_be_bytes(*length))))
+        .ok_or_else(|| SqlError::new(SqlState::DATA_CORRUPTED, "index entry with included columns is truncated"))
 }
 
 /// Returns the first key that an EXCLUDE constraint compares with an indexable `&&`.

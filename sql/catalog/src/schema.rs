@@ -282,7 +282,7 @@ pub struct Index {
     pub method: Method,
     /// The key columns.
     pub columns: Vec<IndexColumn>,
-    /// The INCLUDE columns. They are not stored in the entries, but read from the row.
+    /// The INCLUDE columns. Only entries of format 3 contain them.
     pub include: Vec<usize>,
     /// No two rows with equal, non-NULL columns.
     pub unique: bool,
@@ -302,7 +302,7 @@ pub struct Index {
     pub deferral: Deferral,
     /// Whether the space holds the entries of an inverted index. CREATE INDEX and REINDEX set this when they fill it.
     pub inverted: bool,
-    /// The format of the entries, 1 or 2, as `docs/formats/key.md` specifies. Set whenever the index is built.
+    /// The format of the entries, 1 to 3, as `docs/formats/key.md` specifies. Set whenever the index is built.
     pub key_format: u32,
     /// Present if the entries contain sort keys of linguistic collations. Set whenever the index is built.
     pub sort_keys: Option<crate::collation::SortKeys>,

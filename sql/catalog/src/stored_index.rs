@@ -143,7 +143,7 @@ impl TryFrom<StoredIndex> for Index {
         if stored.inverted_format.is_some_and(|format| format != inverted::FORMAT) {
             return Err(corrupt("an unknown inverted index format"));
         }
-        if stored.key_format.is_some_and(|format| format != KEY_FORMAT) {
+        if stored.key_format.is_some_and(|format| !(2..=KEY_FORMAT).contains(&format)) {
             return Err(corrupt("an unknown key format"));
         }
         let column = |(column, descending, nulls_first)| IndexColumn {

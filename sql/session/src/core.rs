@@ -217,10 +217,10 @@ impl Core {
         LeaseServer::new(self.inner.clone(), term, instances)
     }
 
-    /// Gives a new leader the test of whether another replica runs a release that cannot read key format 2.
+    /// Gives a new leader the function that returns the newest key format which the other replicas read.
     #[doc(hidden)]
-    pub fn watch_outdated_replicas(&self, test: Box<dyn Fn() -> bool>) {
-        self.inner.has_outdated_replica.get_or_init(|| test);
+    pub fn watch_key_formats(&self, common: Box<dyn Fn() -> Option<u32>>) {
+        self.inner.replica_key_format.get_or_init(|| common);
     }
 
     /// Sets the snapshot for the reader core's next statement. `schema_changed` means that DDL has committed since the

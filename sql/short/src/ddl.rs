@@ -250,7 +250,7 @@ fn put_entry(
     if taken {
         return Err(not_unique(data.error_context(), table, &index.parts, (&index.index.name, Some(index)), row).into());
     }
-    Ok(data.shard.put_covered(data.txn, space, entry, if kind == Entry::Unique { key } else { &[] })?)
+    Ok(data.shard.put_covered(data.txn, space, entry, &index.entry_value(kind, row, key)?)?)
 }
 
 /// Returns whether a deferrable unique index already has an entry with the row's values. Its entries end in the row

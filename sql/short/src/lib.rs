@@ -53,6 +53,7 @@ mod exec;
 mod explain;
 #[doc(hidden)]
 pub mod foreign_key;
+mod included;
 mod index_expr;
 mod inverted;
 mod partition;

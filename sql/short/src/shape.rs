@@ -1,5 +1,6 @@
 //! Table shapes: the encodings of a table's primary key and index entries.
 
+use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
 use cairn_base::SpaceId;
@@ -17,6 +18,7 @@ use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 use crate::counters::ShapeCounters;
 use crate::eval::Source;
 use crate::exclusion::Exclusion;
+use crate::included::Included;
 use crate::index_expr::{IndexExpr, IndexExprs};
 use crate::inverted::{InvertedIndex, split_token};
 
@@ -59,6 +61,7 @@ pub(crate) struct IndexShape {
     pub(crate) computed: Option<Box<IndexExprs>>,
     /// The exclusion constraint that the index backs.
     pub(crate) exclusion: Option<Box<Exclusion>>,
+    pub(crate) included: Option<Box<Included>>,
 }
 
 /// The kind of index entry that a row has.
@@ -66,9 +69,9 @@ pub(crate) struct IndexShape {
 pub(crate) enum Entry {
     /// No entry: the row does not satisfy the index predicate.
     None,
-    /// A non-unique entry. Its key ends in the row's key, and its value is empty.
+    /// A non-unique entry. Its key ends in the row's key.
     Shared,
-    /// A unique entry. Its value is the row's key.
+    /// A unique entry. Its value has the row's key.
     Unique,
 }
 
@@ -180,6 +183,15 @@ impl TableShape {
         }
     }
 
+    /// Reduces the value of a unique index entry to the primary key.
+    #[inline]
+    pub(crate) fn keep_primary(&self, which: IndexRef, value: &mut Vec<u8>) -> Result<(), SqlError> {
+        if let Some(own) = self.index(which).filter(|own| own.included.is_some()) {
+            *value = own.index.primary_in(value)?.to_vec();
+        }
+        Ok(())
+    }
+
     /// Appends a row's primary key. The table must have one.
     pub(crate) fn primary_key(&self, row: &Source<'_>, out: &mut Vec<u8>) -> Result<(), SqlError> {
         let start = out.len();
@@ -215,7 +227,7 @@ impl IndexShape {
             parts = entry;
             Box::new(exclusion)
         });
-        Self { index: index.clone(), parts, computed, exclusion }
+        Self { index: index.clone(), parts, computed, exclusion, included: Included::of(table, index) }
     }
 
     /// Appends the index key of a row with primary key `pk`.
@@ -235,6 +247,27 @@ impl IndexShape {
         let limit = if self.index.sort_keys.is_some() { KEY_BYTES_MAX } else { UNCOLLATED_KEY_BYTES_MAX };
         check_limit(out.len() - start, limit, &self.index.name)?;
         Ok(if unique { Entry::Unique } else { Entry::Shared })
+    }
+
+    /// Returns the value of the entry of a row with primary key `pk`.
+    #[inline]
+    pub(crate) fn entry_value<'k>(
+        &self,
+        kind: Entry,
+        row: &Source<'_>,
+        pk: &'k [u8],
+    ) -> Result<Cow<'k, [u8]>, SqlError> {
+        let primary = if kind == Entry::Unique { pk } else { &[] };
+        match &self.included {
+            None => Ok(Cow::Borrowed(primary)),
+            Some(included) => included.encode(primary, row).map(Cow::Owned),
+        }
+    }
+
+    /// Returns whether the values of its entries contain this column.
+    #[inline]
+    pub(crate) fn includes(&self, column: usize) -> bool {
+        self.included.as_ref().is_some_and(|included| included.columns.contains(&column))
     }
 
     /// Appends the row's indexed values and returns whether one is NULL. Returns `None` if the row does not satisfy the
@@ -274,7 +307,7 @@ impl IndexShape {
         self.computed.as_ref()?.predicate.as_ref()
     }
 
-    /// Returns whether a change of this column can change the entry.
+    /// Returns whether a change of this column can change the entry's key.
     pub(crate) fn depends_on(&self, column: usize) -> bool {
         self.parts.iter().any(|part| part.column == column)
             || self.exclusion.as_ref().is_some_and(|exclusion| exclusion.compares(column))
@@ -283,6 +316,7 @@ impl IndexShape {
 
     /// Returns the primary key that an entry points to.
     pub(crate) fn primary_of<'e>(&self, key: &'e [u8], value: &'e [u8]) -> Result<&'e [u8], SqlError> {
+        let value = self.index.primary_in(value)?;
         if !value.is_empty() {
             return Ok(value);
         }

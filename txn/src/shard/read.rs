@@ -186,6 +186,17 @@ impl Shard {
     }
 }
 
+impl Txn {
+    /// Records the read of a row that the caller has read ahead, through an unrecorded view of the same snapshot.
+    #[doc(hidden)]
+    pub fn record_read(&self, space: SpaceId, key: &[u8], columns: Option<&Arc<dyn ColumnReadSet>>) {
+        let state = self.state();
+        if state.records_reads() && own_row(state, state.view_mark(), space, key, &mut Vec::new()).is_none() {
+            state.reads.borrow_mut().point(space, key, columns);
+        }
+    }
+}
+
 /// Reads the transaction's own write of `key`, as of `mark` if one is given. Returns `None` if the committed
 /// state must be read instead.
 fn own_row(state: &State, mark: Option<&WriteMark>, space: SpaceId, key: &[u8], out: &mut Vec<u8>) -> Option<bool> {

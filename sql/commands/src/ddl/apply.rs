@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_sql_binder::tree::Query;
+use cairn_sql_catalog::bucket_hash::check_bucket_hashes;
 use cairn_sql_catalog::expiry::check_expiring_tables;
 use cairn_sql_catalog::routine::called_routines;
 use cairn_sql_catalog::schema::Table;
@@ -152,6 +153,7 @@ async fn try_catalog_changes(
     // A participant receives one change as several statements, and its coordinator has checked the result.
     if !backend.is_participant() {
         check_expiring_tables(&backend.catalog())?;
+        check_bucket_hashes(&backend.catalog())?;
     }
     Ok(all)
 }
@@ -188,7 +190,7 @@ pub(crate) fn try_catalog_change(
             before: &base,
             changed_relations: Vec::new(),
             bind: &bind,
-            has_outdated_replica: core.has_outdated_replica.get().is_some_and(|test| test()),
+            key_format_max: cairn_sql_exec::lease::common_key_format(&core),
             is_participant,
             notices: Vec::new(),
             sequences: Vec::new(),
@@ -201,6 +203,10 @@ pub(crate) fn try_catalog_change(
         ddl.update_definitions()?;
         super::publication::follow_table_changes(&mut ddl)?;
         ddl.check_temporary_routines()?;
+        if !temporary && cairn_sql_exec::lease::gates_definitions(&core) {
+            let Edit { shard, txn, catalog, .. } = &mut ddl.edit;
+            cairn_sql_exec::lease::admit_definitions(&core, (&**shard, &mut **txn), &base, catalog)?;
+        }
         let DdlContext { notices, sequences, new_counters, copied_counters, tasks, edit, .. } = ddl;
         Ok::<_, Stop>((
             ChangeResult { tag, notices, sequences, checks: Vec::new() },

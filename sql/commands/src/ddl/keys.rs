@@ -31,14 +31,16 @@ impl DdlContext<'_> {
     /// earlier release would choose.
     pub(crate) fn choose_index_format(&mut self, index: &mut Index, table: &Table) {
         index.choose_format(table);
-        if index.key_format == 1 || !self.has_outdated_replica {
+        if index.key_format <= self.key_format_max {
             return;
         }
         let has_tokens = |class| matches!(class, Some(Class::Trigram | Class::Hstore | Class::Tsvector));
         let is_inverted = index.inverted && index.inverted_classes(table).any(has_tokens);
+        let omits_included = index.stores_included();
         (index.key_format, index.inverted) = (1, is_inverted);
-        if !index.has_entries() {
-            let message = format!("index \"{}\" is stored only as a definition", index.name);
+        if omits_included || !index.has_entries() {
+            let extent = if omits_included { "without its included columns" } else { "only as a definition" };
+            let message = format!("index \"{}\" is stored {extent}", index.name);
             let notice = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message)
                 .detail("A replica runs an earlier release.")
                 .hint("Run REINDEX after upgrading all instances.");

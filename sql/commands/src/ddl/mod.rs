@@ -85,8 +85,8 @@ pub struct DdlContext<'a> {
     /// The relations and composite types whose name, schema or columns differ from those in `before`.
     pub(crate) changed_relations: Vec<Oid>,
     pub(crate) bind: &'a BindSettings,
-    /// Whether a replica runs a release that cannot read key format 2.
-    pub(crate) has_outdated_replica: bool,
+    /// The newest key format that all instances read.
+    pub(crate) key_format_max: u32,
     /// Whether a coordinator sent the statement. It changes each table of a partition tree separately.
     pub(crate) is_participant: bool,
     pub(crate) notices: Vec<SqlError>,

@@ -61,7 +61,8 @@ pub(crate) async fn inline_remote_tables(
     let found = locking::fetch_for_locking(backend, statement, wanted, params, deadline).await?;
     let is_locked = statement.locked_relations().iter().any(|rel| found.contains_key(rel));
     statement.substitute_rows(&found);
-    if backend.core.is_coordinator()
+    let is_page = matches!(statement, Statement::Query(query) if query.limit.is_some() && !query.order_by.is_empty());
+    if (backend.core.is_coordinator() || is_page)
         && !is_locked
         && found.values().map(|rows| rows.rows_about()).sum::<usize>() <= INLINE_ROWS_MAX
     {

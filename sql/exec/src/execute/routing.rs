@@ -23,9 +23,13 @@ const ANALYTICS_MAX: f64 = 40_000.0;
 /// The microseconds of one unit of work on the core.
 const UNIT: f64 = 0.12;
 
-/// The microseconds of one fetch from the disk, and the fetches that a query may always make on the core.
+/// The microseconds of one fetch from the disk, and the fetches that a query may make on the core.
 const FETCH: f64 = 200.0;
 const FETCHES_MIN: u32 = 16;
+const FETCHES_MAX: u32 = 400;
+
+/// The microseconds that the analytics executor needs for a row that is not in memory either.
+const ANALYTICS_COLD_ROW: f64 = 0.6;
 
 /// The least budget of a statement that is expected to finish on the core.
 const BUDGET_MIN: u64 = 20_000;
@@ -106,10 +110,14 @@ pub(crate) fn budget(plan: &ShortPlan) -> u64 {
 
 /// Returns the number of fetches after which a query moves to the analytics executor, which reads ahead.
 pub(crate) fn fetches_max(plan: &ShortPlan) -> u32 {
-    FETCHES_MIN.max((analytics_micros(plan) / FETCH) as u32)
+    let cold_scan = (ANALYTICS_COLD_ROW * table_rows(plan) / FETCH) as u32;
+    cold_scan.clamp(FETCHES_MIN, FETCHES_MAX).max((analytics_micros(plan) / FETCH) as u32)
+}
+
+fn table_rows(plan: &ShortPlan) -> f64 {
+    plan.statistics().iter().map(|(_, statistics)| statistics.row_count()).sum::<u64>() as f64
 }
 
 fn analytics_micros(plan: &ShortPlan) -> f64 {
-    let rows: u64 = plan.statistics().iter().map(|(_, statistics)| statistics.row_count()).sum();
-    (ANALYTICS_START + ANALYTICS_ROW * rows as f64).min(ANALYTICS_MAX) + plan.analytics_surcharge()
+    (ANALYTICS_START + ANALYTICS_ROW * table_rows(plan)).min(ANALYTICS_MAX) + plan.analytics_surcharge()
 }

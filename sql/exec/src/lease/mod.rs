@@ -29,11 +29,14 @@ pub(crate) mod proxies;
 pub mod requests;
 mod rules;
 pub mod sequence_ranges;
+mod upgrade;
 
 pub use self::grantor::{Revocation, revoke_caches, serve_coordinators};
 pub use self::holder::LeaseHolder;
 pub use self::image::Profile;
 pub use self::link::LeaseServer;
+#[doc(hidden)]
+pub use self::upgrade::{admit_definitions, common_key_format, gates_definitions};
 
 /// The OIDs of a database and of one of its tables.
 pub(crate) type TableId = (u32, u32);

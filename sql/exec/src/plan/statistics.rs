@@ -2,7 +2,7 @@
 //!
 //! The statistics of a table are rebuilt, which invalidates its plans, after a change of its indexes or columns, when
 //! its row count has doubled or halved, and when it has a new sample. ANALYZE takes a sample at once. Otherwise a table
-//! that statements keep using is sampled in the background.
+//! that statements keep using is sampled in the background. After a restart or a failover, its first use starts that.
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -85,7 +85,7 @@ impl StatisticsCache {
     }
 
     /// Calls `work` with the entry of a table.
-    fn with_entry<T>(&self, backend: &Backend, table: &Table, work: impl FnOnce(&mut CachedTable) -> T) -> T {
+    fn with_entry<T>(&self, backend: &Backend, table: &Arc<Table>, work: impl FnOnce(&mut CachedTable) -> T) -> T {
         let (core, tables) = (&backend.core, &mut *self.tables.borrow_mut());
         if let Some(known) = tables.get_mut(&table.space).filter(|known| known.table == table.oid) {
             return work(known);
@@ -103,7 +103,7 @@ impl StatisticsCache {
         }
         let (slot, now) = (core.cumulative.instance().register_sample(&core.engines, table), core.instant());
         let (database, next_check) = (backend.database.oid, now + CHECK_INTERVAL);
-        let new = CachedTable {
+        let mut new = CachedTable {
             database,
             table: table.oid,
             slot,
@@ -112,6 +112,9 @@ impl StatisticsCache {
             next_check,
             next_sample: now,
         };
+        if new.slot.version() == 0 && new.job(backend, table).changes < SAMPLED_ROWS_MIN {
+            new.next_check = now;
+        }
         work(tables.entry(table.space).insert_entry(new).into_mut())
     }
 }

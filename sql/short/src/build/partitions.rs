@@ -62,6 +62,7 @@ impl BranchTemplate {
         {
             own.is_index_only = covers(&shape, scan.index, &read);
             own.decoded_parts = decoded_parts(&shape, Some(scan.index), &read);
+            own.read = Some(read);
         }
         let target = Arc::new(ScanTarget { shape, output: self.register, usage: OnceLock::from(own) });
         let scan = builder.access(&target, "", &path.method, self.may_stop && path.is_sorted).map_err(refused)?;

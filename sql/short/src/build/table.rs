@@ -158,6 +158,7 @@ impl Builder<'_> {
                 decoded_parts: decoded_parts(shape, *index, read),
                 read: lock.is_none().then(|| read.clone()),
                 columns: column_read_set(shape, read.iter().copied()).filter(|_| lock.is_none()),
+                has_range_columns: *index == Some(IndexRef::Primary),
                 skips_locked: *lock == Some(LockWait::SkipLocked),
             });
         }
@@ -174,9 +175,11 @@ pub(super) fn decoded_parts(shape: &TableShape, index: Option<IndexRef>, read: &
 
 /// Returns whether these columns can be decoded from the entries of a secondary index.
 pub(crate) fn covers(shape: &TableShape, index: IndexRef, read: &[usize]) -> bool {
-    shape
-        .index(index)
-        .is_some_and(|index| !index.may_drift() && has_columns(index.parts.iter().chain(&shape.key), read))
+    shape.index(index).is_some_and(|index| {
+        let has =
+            |column: &usize| index.includes(*column) || has_columns(index.parts.iter().chain(&shape.key), &[*column]);
+        !index.may_drift() && read.iter().all(has)
+    })
 }
 
 /// Returns whether key parts decode to exactly the stored values of these columns.

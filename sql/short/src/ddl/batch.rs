@@ -3,7 +3,10 @@
 //! Workers sort each batch into a *run*. Sampled keys then divide the key space into ranges of similar size, and
 //! workers merge each range of all runs separately. Equal keys are in the same range.
 
+use std::hash::BuildHasher;
 use std::sync::Arc;
+
+use rustc_hash::{FxBuildHasher, FxHashMap};
 
 use super::BATCH_BYTES;
 
@@ -71,6 +74,18 @@ impl Batch {
             (low, high) = if self.entry(middle).0 < key { (middle + 1, high) } else { (low, middle) };
         }
         low
+    }
+}
+
+/// The positions of a batch's keys by their hashes. It keeps most repeated keys out of the sort.
+#[derive(Default)]
+pub(super) struct RecentKeys(FxHashMap<u64, usize>);
+
+impl RecentKeys {
+    /// Returns `false` only if the batch has this key. Otherwise the caller must append it.
+    pub(super) fn is_new(&mut self, key: &[u8], batch: &Batch) -> bool {
+        let at = *self.0.entry(FxBuildHasher.hash_one(key)).or_insert(batch.len());
+        at == batch.len() || batch.entry(at).0 != key
     }
 }
 

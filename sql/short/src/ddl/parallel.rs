@@ -18,7 +18,7 @@ use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState, guard};
 use cairn_txn::Direction;
 
-use super::batch::Batch;
+use super::batch::{Batch, RecentKeys};
 use super::{BATCH_BYTES, DataContext, STEP, ScanPosition, Step, Task, guard_parent, not_unique, unsupported};
 use crate::api::Stop;
 use crate::eval::{Code, Frame, Source, compile};
@@ -137,7 +137,7 @@ impl ParallelTask {
 
     /// Checks rows, and returns their index entries or referenced keys in order. It runs on any thread.
     pub fn compute(&self, rows: &Batch, context: &EvalContext<'_>) -> Result<Batch, SqlError> {
-        let (mut entries, mut entry) = (Batch::default(), Vec::new());
+        let (mut entries, mut entry, mut referenced) = (Batch::default(), Vec::new(), RecentKeys::default());
         for (key, row) in rows.iter() {
             guard::work(row.len());
             let row = Source::Row { layout: &self.table.layout, key, row };
@@ -145,8 +145,7 @@ impl ParallelTask {
             match &self.work {
                 Work::Index(index) => match index.entry(&row, key, context, &mut entry)? {
                     Entry::None => {}
-                    Entry::Shared => entries.push(&entry, &[]),
-                    Entry::Unique => entries.push(&entry, key),
+                    kind => entries.push(&entry, &index.entry_value(kind, &row, key)?),
                 },
                 Work::Inverted(index) => {
                     for prefix in index.prefixes(&row, context)? {
@@ -163,7 +162,7 @@ impl ParallelTask {
                     }
                 }
                 _ if !self.passes(&row, context, &mut entry).unwrap_or(false) => return Err(violation()),
-                _ if entry.is_empty() => {}
+                _ if entry.is_empty() || !referenced.is_new(&entry, &entries) => {}
                 _ => entries.push(&entry, &[]),
             }
         }
@@ -223,10 +222,11 @@ impl ParallelTask {
         earlier: &[u8],
         found: &mut Vec<u8>,
     ) -> Result<(), Stop> {
-        let (key, primary) = entries.entry(at);
+        let (key, value) = entries.entry(at);
         let space = match &self.work {
             Work::Index(index) => {
                 let (space, follows_equal) = (index.index.space, || at > 0 && entries.entry(at - 1).0 == key);
+                let primary = index.index.primary_in(value)?;
                 if !primary.is_empty()
                     && (follows_equal() || key <= earlier && exists(data, space, (entries, at), found)?)
                 {
@@ -243,7 +243,7 @@ impl ParallelTask {
             }
             Work::Check(_) | Work::Partition(..) => return Ok(()),
         };
-        Ok(data.shard.put_covered(data.txn, space, key, primary)?)
+        Ok(data.shard.put_covered(data.txn, space, key, value)?)
     }
 
     /// Raises 23505 for the row with this primary key.

@@ -110,8 +110,7 @@ impl IndexVerification {
             let mut entry = Vec::new();
             match index.entry(&row, key, data.eval, &mut entry)? {
                 Entry::None => {}
-                Entry::Shared => lookups.push((at, entry, Vec::new())),
-                Entry::Unique => lookups.push((at, entry, key.to_vec())),
+                kind => lookups.push((at, entry, index.entry_value(kind, &row, key)?.into_owned())),
             }
         }
         for (at, index) in (shape.indexes.len()..).zip(&shape.inverted) {

@@ -21,6 +21,7 @@ pub(crate) mod lock;
 pub(crate) mod materialize;
 pub(crate) mod merge;
 pub(crate) mod partitions;
+pub(crate) mod read_ahead;
 pub(crate) mod register;
 pub(crate) mod scan;
 pub(crate) mod sets;

@@ -1,4 +1,5 @@
 //! The scan of a partitioned table. It prunes the partitions each time it starts, then appends or merges their rows.
+//! If the order is that of the range bounds, it starts a partition only when the previous one has ended.
 //!
 //! Each partition's scan enters the read set as that of an ordinary table does. A pruned partition cannot receive a
 //! matching row, and the table lock keeps the set of partitions fixed, so no phantom is missed.
@@ -7,7 +8,7 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use cairn_sql_catalog::Catalog;
-use cairn_sql_catalog::partition::{ColumnMap, Restriction};
+use cairn_sql_catalog::partition::{ColumnMap, Restriction, Strategy};
 use cairn_sql_catalog::schema::{Oid, Table};
 use cairn_sql_types::compare::compare_ordered;
 use cairn_sql_types::{Datum, SqlError};
@@ -43,6 +44,22 @@ pub(crate) struct PartitionAppendPlan {
     pub(crate) branches: PerPartition<Branch>,
 }
 
+impl PartitionAppendPlan {
+    /// Returns whether the bound of this partition places its rows before or after those of all other such partitions.
+    fn is_ordered_by_bound(&self, partition: &Table) -> bool {
+        let (Some(key), Some(link), [first, rest @ ..]) =
+            (self.table.partition_key(), &partition.partitioning.parent, &self.order[..])
+        else {
+            return false;
+        };
+        key.strategy == Strategy::Range
+            && key.columns[0].column() == Some(first.column)
+            && (key.columns.len() == 1 || rest.is_empty())
+            && link.parent == self.table.oid
+            && !link.bound.is_default()
+    }
+}
+
 /// The plan of one partition's scan.
 pub(crate) struct Branch {
     map: ColumnMap,
@@ -67,6 +84,8 @@ pub(crate) struct PartitionAppend {
     phase: Phase,
     /// The partitions that have not been started, the next one last.
     waiting: Vec<Arc<Table>>,
+    /// For a merge, the partitions that start one after another, the next one last.
+    successors: Vec<Arc<Table>>,
     /// The scan from which the next row is read.
     current: Option<Running>,
     /// For a merge, the scans whose row has not been returned, the one with the first row last.
@@ -93,6 +112,7 @@ impl PartitionAppend {
             plan: plan.clone(),
             phase: Phase::Subqueries,
             waiting: Vec::new(),
+            successors: Vec::new(),
             current: None,
             heads: Vec::new(),
             idle: FxHashMap::default(),
@@ -108,6 +128,11 @@ impl PartitionAppend {
         }
         let operands = std::mem::take(self.operands.values(cx)?);
         self.waiting.extend(plan.catalog.prune(&plan.table, &plan.restrictions, &operands)?.into_iter().rev().cloned());
+        self.successors.extend(self.waiting.extract_if(.., |partition| plan.is_ordered_by_bound(partition)));
+        if plan.order.first().is_some_and(|key| key.order.descending) {
+            self.successors.reverse();
+        }
+        self.waiting.extend(self.successors.pop());
         self.phase = if self.waiting.len() > 1 && !plan.order.is_empty() { Phase::Merging } else { Phase::Appending };
         Ok(())
     }
@@ -199,7 +224,12 @@ impl Operator for PartitionAppend {
                 }
                 match self.current.take() {
                     Some(running) if has_row => self.add_head(running)?,
-                    Some(running) => self.park(running),
+                    Some(running) => {
+                        if self.plan.is_ordered_by_bound(&running.branch.map.partition) {
+                            self.waiting.extend(self.successors.pop());
+                        }
+                        self.park(running);
+                    }
                     None => {}
                 }
             }
@@ -221,6 +251,7 @@ impl Operator for PartitionAppend {
             self.park(running);
         }
         self.waiting.clear();
+        self.successors.clear();
         (self.phase, self.bound) = (Phase::Subqueries, None);
     }
 

@@ -4,18 +4,18 @@
 //! A whole batch enters the read set. A serializable scan that may stop early therefore starts with single entries, so
 //! that it conflicts with little more than it returns.
 
-use std::ops::Bound;
 use std::sync::{Arc, OnceLock};
 
 use cairn_base::{SpaceId, Timestamp};
 use cairn_sql_catalog::cumulative::{RelationCounter, RelationCounters};
 use cairn_sql_types::{Datum, SqlError, SqlState};
-use cairn_txn::{Access, ColumnReadSet, Direction, Isolation, KeyRange, ReadTask, Shard, Txn};
+use cairn_txn::{Access, ColumnReadSet, Direction, Isolation, ReadTask, Shard, Txn};
 use rustc_hash::FxHashSet;
 
 use super::evaluator::{Evaluator, Expressions};
+use super::read_ahead::{AdjacentRows, unrecorded};
 use super::register::RegisterId;
-use super::spans::{KeyCondition, Span, encode_single};
+use super::spans::{KeyCondition, SkipScan, Span, encode_single};
 use super::{Context, Memory, Node, Operator};
 use crate::api::{ExecContext, Stop};
 use crate::shape::{IndexRef, IndexShape, TableShape, decode_key};
@@ -26,6 +26,12 @@ const BATCH_BYTES_MAX: usize = 64 << 10;
 
 /// The maximum number of rows that one fetch loads by their keys.
 pub(crate) const PREFETCH_KEYS_MAX: usize = 512;
+
+/// The maximum number of further spans whose first entries one fetch loads.
+const PREFETCH_SPANS_MAX: usize = 64;
+
+/// The number of rows whose cache misses an engine is asked to overlap.
+const OVERLAPPED_ROWS: usize = 16;
 
 /// The units of work of a seek or a lookup. An entry of a batch is one unit.
 pub(crate) const SEEK_UNITS: u64 = 3;
@@ -59,14 +65,16 @@ impl ScanTarget {
         if primary_parts > 0 {
             decode_key(&self.shape.key[..primary_parts], index.primary_of(key, value)?, values)?;
         }
-        decode_key(&index.parts[..index_parts], key, values)
+        decode_key(&index.parts[..index_parts], key, values)?;
+        // A key may have lost the scale or the padding of a value that is also included.
+        index.included.as_ref().map_or(Ok(()), |included| included.decode(value, self.usage().read.as_deref(), values))
     }
 }
 
 /// How a plan uses the rows of a table.
 #[derive(Default)]
 pub(crate) struct RowUsage {
-    /// Whether the index key has all used columns, so that rows are not read (an index-only scan).
+    /// Whether the index entries have all used columns, so that rows are not read (an index-only scan).
     pub(crate) is_index_only: bool,
     /// Whether the primary key has all used columns.
     pub(crate) is_key_only: bool,
@@ -76,6 +84,8 @@ pub(crate) struct RowUsage {
     pub(crate) read: Option<Vec<usize>>,
     /// The columns of a looked-up row that enter the read set; `None` means the whole row.
     pub(crate) columns: Option<Arc<dyn ColumnReadSet>>,
+    /// Whether `columns` also applies to ranges of the primary key. It lacks the columns that an inverted index rechecks.
+    pub(crate) has_range_columns: bool,
     /// Whether the rows are locked with SKIP LOCKED, so that the scan does not enter the read set.
     pub(crate) skips_locked: bool,
 }
@@ -98,9 +108,13 @@ pub(crate) struct Scan {
     is_started: bool,
     /// The spans that remain to be read, the next one last.
     spans: Vec<Span>,
+    /// Whether a batch of the next span has been consumed.
+    is_within_span: bool,
+    skip_scan: Option<Box<SkipScan>>,
     /// Whether `key` is the key of a single lookup that remains to be made.
     has_lookup: bool,
     batch: Batch,
+    adjacent: AdjacentRows,
     /// The number of entries that it has read since it started, and that the consumer reads at most.
     entries: usize,
     bound: Option<usize>,
@@ -117,6 +131,8 @@ struct Batch {
     next: usize,
     /// Whether it contains the last entry of its span.
     is_last: bool,
+    /// Whether [`Scan::adjacent`] belongs to this batch.
+    has_read_ahead: bool,
     /// The transaction's snapshot when it was read.
     snapshot: Timestamp,
 }
@@ -143,7 +159,7 @@ impl Batch {
     fn clear(&mut self) {
         self.bytes.clear();
         self.ends.clear();
-        (self.next, self.is_last) = (0, false);
+        (self.next, self.is_last, self.has_read_ahead) = (0, false, false);
     }
 }
 
@@ -155,8 +171,11 @@ impl Scan {
             plan: plan.clone(),
             is_started: false,
             spans: Vec::new(),
+            is_within_span: false,
+            skip_scan: None,
             has_lookup: false,
             batch: Batch::default(),
+            adjacent: AdjacentRows::default(),
             entries: 0,
             bound: None,
             key: Vec::new(),
@@ -170,13 +189,16 @@ impl Scan {
         if plan.condition.is_single() {
             self.has_lookup = encode_single(parts, operands.drain(..).map(Ok), &mut self.key)?;
         } else {
-            self.spans = plan.condition.spans(parts, operands)?;
+            self.spans = plan.condition.spans(&parts[usize::from(plan.condition.skips_first)..], operands)?;
             operands.clear();
             if !plan.backward {
                 self.spans.reverse();
             }
+            self.skip_scan =
+                plan.condition.skips_first.then(|| Box::new(SkipScan::new(std::mem::take(&mut self.spans))));
         }
         plan.counters(cx.exec).0.add(RelationCounter::Scans, 1);
+        self.is_within_span = false;
         self.is_started = true;
         Ok(())
     }
@@ -187,6 +209,10 @@ impl Scan {
             cx.work.count(SEEK_UNITS)?;
             if let Some(span) = self.spans.last() {
                 self.key.clone_from(&span.start);
+                if self.spans.len().is_multiple_of(OVERLAPPED_ROWS) {
+                    let keys = self.spans.iter().rev().map(|span| span.start.as_slice());
+                    prefetch_rows(cx.exec.shard, self.plan.target.shape.space(self.plan.index), keys);
+                }
             }
             let found = match self.read_point(cx) {
                 Err(Stop::Fetch(task)) if !self.spans.is_empty() => {
@@ -232,15 +258,16 @@ impl Scan {
         if space == index {
             return keys.cloned().collect();
         }
-        let view = exec.txn.set_view(None);
-        exec.txn.set_view(view.map(|view| view.unrecorded()));
         let mut primary_keys = Vec::new();
-        for key in keys {
-            let mut primary = Vec::new();
-            let Ok(found) = exec.shard.get(exec.txn, index, key, &mut primary) else { break };
-            primary_keys.extend(found.then_some(primary));
-        }
-        exec.txn.set_view(view);
+        unrecorded(exec, |exec| {
+            for key in keys {
+                let mut primary = Vec::new();
+                let Ok(found) = exec.shard.get(exec.txn, index, key, &mut primary) else { break };
+                if found && self.plan.target.shape.keep_primary(self.plan.index, &mut primary).is_ok() {
+                    primary_keys.push(primary);
+                }
+            }
+        });
         primary_keys
     }
 
@@ -249,13 +276,29 @@ impl Scan {
     fn fill_batch(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
         while self.batch.next == self.batch.ends.len() {
             self.pass_batch();
-            if self.spans.is_empty() {
+            if self.spans.is_empty() && !(self.skip_scan.is_some() && self.skip_to_next_value(cx)?) {
                 return Ok(false);
             }
             cx.work.count(SEEK_UNITS)?;
-            self.read_batch(cx.exec)?;
+            match self.read_batch(cx.exec) {
+                Err(Stop::Fetch(task)) => return Err(self.fetch_following_spans(*task, cx.exec)),
+                read => read?,
+            }
         }
         Ok(true)
+    }
+
+    /// Finds the spans of a skip scan for the next value of the first column. Returns `false` if there is none.
+    fn skip_to_next_value(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
+        let (plan, Some(skip_scan)) = (&*self.plan, &mut self.skip_scan) else { return Ok(false) };
+        let Some(rest) = &skip_scan.rest else { return Ok(false) };
+        cx.work.count(SEEK_UNITS)?;
+        let key = plan.open(rest, cx.exec)?.next()?.map(|entry| entry.key.to_vec());
+        match &key {
+            Some(key) => self.spans = skip_scan.visit(&plan.target.shape.parts(plan.index)[0], key, plan.backward)?,
+            None => skip_scan.rest = None,
+        }
+        Ok(key.is_some())
     }
 
     fn next_in_range(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
@@ -275,12 +318,31 @@ impl Scan {
             }
             Some(index) => {
                 cx.work.count(SEEK_UNITS)?;
-                let primary = index.primary_of(key, value)?;
-                match read_row((cx.exec.shard, cx.exec.txn), shape, usage.columns.as_ref(), primary, &mut self.row) {
-                    Err(Stop::Fetch(task)) => return Err(fetch_together(task, self.following_keys(cx.exec), cx.exec)),
-                    read => read?,
+                let batch = &self.batch;
+                let primary_at = |at: usize| {
+                    let (key, value) = batch.entry(at);
+                    index.primary_of(key, value).unwrap_or_default()
+                };
+                if batch.next.is_multiple_of(OVERLAPPED_ROWS) {
+                    prefetch_rows(cx.exec.shard, shape.table.space, (batch.next..batch.ends.len()).map(primary_at));
                 }
-                cx.register(*output).set_stored(primary, &self.row);
+                if !batch.has_read_ahead && usage.read.is_some() {
+                    self.adjacent.read(shape.table.space, (0..batch.ends.len()).map(primary_at), cx.exec);
+                }
+                let (primary, columns) = (index.primary_of(key, value)?, usage.columns.as_ref());
+                if let Some(row) = self.adjacent.row(batch.next, cx.exec.txn) {
+                    cx.exec.txn.record_read(shape.table.space, primary, columns);
+                    cx.register(*output).set_stored(primary, row);
+                } else {
+                    match read_row((cx.exec.shard, cx.exec.txn), shape, columns, primary, &mut self.row) {
+                        Err(Stop::Fetch(task)) => {
+                            return Err(fetch_together(task, self.following_keys(cx.exec), cx.exec));
+                        }
+                        read => read?,
+                    }
+                    cx.register(*output).set_stored(primary, &self.row);
+                }
+                self.batch.has_read_ahead = true;
             }
         }
         self.batch.next += 1;
@@ -290,8 +352,10 @@ impl Scan {
     /// Removes the entries of the consumed batch from the current span.
     fn pass_batch(&mut self) {
         if self.batch.is_last {
+            self.is_within_span = false;
             self.spans.pop();
         } else if let (Some(span), Some(last)) = (self.spans.last_mut(), self.batch.ends.len().checked_sub(1)) {
+            self.is_within_span = true;
             let (last, _) = self.batch.entry(last);
             match self.plan.backward {
                 true => span.end = Some(last.to_vec()),
@@ -333,25 +397,41 @@ impl Scan {
         Ok(())
     }
 
+    /// Extends the fetch of the current span to the following ones.
+    #[cold]
+    fn fetch_following_spans(&self, task: ReadTask, exec: &ExecContext<'_>) -> Stop {
+        let most = if self.plan.may_stop { self.entries.min(PREFETCH_SPANS_MAX) } else { PREFETCH_SPANS_MAX };
+        let start_of = |span: &Span| {
+            let read = exec.shard.prefetch(exec.txn, task.space(), span.range(), self.plan.direction()).ok()??;
+            Some(read.with_rows_max(BATCH_ENTRIES_MAX))
+        };
+        // A long span needs many fetches, which would load the others again and again.
+        let others = self.spans.iter().rev().skip(1).take(if self.is_within_span { 0 } else { most });
+        let others = others.filter_map(start_of).collect();
+        Stop::Fetch(Box::new(task.with_others(others)))
+    }
+
     /// Returns the primary keys of the current and following entries, whose rows are probably not in memory either.
     #[cold]
     fn following_keys(&self, exec: &mut ExecContext<'_>) -> Vec<Vec<u8>> {
-        let (Some(index), Some(span)) = (self.plan.target.shape.index(self.plan.index), self.spans.last()) else {
-            return Vec::new();
-        };
+        let Some(index) = self.plan.target.shape.index(self.plan.index) else { return Vec::new() };
         let most = if self.plan.may_stop { BATCH_ENTRIES_MAX.min(4 * self.entries) } else { PREFETCH_KEYS_MAX };
-        let view = exec.txn.set_view(None);
-        exec.txn.set_view(view.map(|view| view.unrecorded()));
+        let most =
+            self.bound.filter(|bound| *bound == self.entries).map_or(self.batch.next + most, |_| self.batch.ends.len());
         let mut keys = Vec::new();
-        if let Ok(mut cursor) = self.plan.open(span, exec) {
-            while keys.len() < self.batch.next + most
-                && let Ok(Some(entry)) = cursor.next()
-                && let Ok(primary) = index.primary_of(entry.key, entry.value)
+        unrecorded(exec, |exec| {
+            let mut spans = self.spans.iter().rev().take(PREFETCH_SPANS_MAX);
+            while keys.len() < most
+                && let Some(Ok(mut cursor)) = spans.next().map(|span| self.plan.open(span, exec))
             {
-                keys.push(primary.to_vec());
+                while keys.len() < most
+                    && let Ok(Some(entry)) = cursor.next()
+                    && let Ok(primary) = index.primary_of(entry.key, entry.value)
+                {
+                    keys.push(primary.to_vec());
+                }
             }
-        }
-        exec.txn.set_view(view);
+        });
         keys.split_off(self.batch.next.min(keys.len()))
     }
 
@@ -374,11 +454,16 @@ impl ScanPlan {
         }
     }
 
-    fn open<'c>(&self, span: &'c Span, exec: &'c ExecContext<'_>) -> Result<cairn_txn::TxnCursor<'c>, Stop> {
-        let end = span.end.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-        let range = KeyRange { start: Bound::Included(span.start.as_slice()), end };
-        let direction = if self.backward { Direction::Backward } else { Direction::Forward };
-        Ok(exec.shard.scan(exec.txn, self.target.shape.space(self.index), range, direction)?)
+    fn direction(&self) -> Direction {
+        if self.backward { Direction::Backward } else { Direction::Forward }
+    }
+
+    fn open<'c>(&'c self, span: &'c Span, exec: &'c ExecContext<'_>) -> Result<cairn_txn::TxnCursor<'c>, Stop> {
+        let mut cursor =
+            exec.shard.scan(exec.txn, self.target.shape.space(self.index), span.range(), self.direction())?;
+        let usage = self.target.usage();
+        cursor.set_columns(usage.columns.as_ref().filter(|_| usage.has_range_columns));
+        Ok(cursor)
     }
 }
 
@@ -455,7 +540,7 @@ pub(super) fn look_up(
     if !shard.get(txn, shape.space(index), key, row)? {
         return Ok(false);
     }
-    // The entry's value is the primary key.
+    shape.keep_primary(index, row)?;
     let length = key.len();
     key.append(row);
     let read = read_row((shard, txn), shape, columns, &key[length..], row);
@@ -481,6 +566,15 @@ pub(crate) fn read_row(
     }
     let message = format!("index entry of table \"{}\" points to a missing row", shape.table.name);
     Err(SqlError::new(SqlState::DATA_CORRUPTED, message).into())
+}
+
+/// Tells the engine which keys are read next, unless they are too few to gain from it.
+fn prefetch_rows<'k>(shard: &Shard, space: SpaceId, keys: impl ExactSizeIterator<Item = &'k [u8]>) {
+    if keys.len() >= OVERLAPPED_ROWS / 4
+        && let Some(engine) = shard.engines().get(space.engine())
+    {
+        engine.prefetch(space, &mut keys.take(OVERLAPPED_ROWS));
+    }
 }
 
 /// Builds one fetch for all keys. Falls back to `first`, which fetches only the first key.

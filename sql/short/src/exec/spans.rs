@@ -6,11 +6,14 @@
 //!   spans  [a1 b1 c5+, a1 b1 end)  [a1 b3 c5+, a1 b3 end)
 //! ```
 
-use cairn_base::key::{KeyWriter, prefix_end};
+use std::ops::Bound::{Excluded, Included, Unbounded};
+
+use cairn_base::key::{KeyReader, KeyWriter, prefix_end};
 use cairn_sql_types::comparison::KeyValue;
 use cairn_sql_types::{Datum, SqlError, SqlState};
+use cairn_txn::KeyRange;
 
-use crate::shape::KeyPart;
+use crate::shape::{KeyPart, skip};
 
 /// Maximum number of key combinations from IN lists on several columns.
 const COMBINATIONS_MAX: usize = 1_000_000;
@@ -18,6 +21,8 @@ const COMBINATIONS_MAX: usize = 1_000_000;
 /// The form of an index condition. Its operands are evaluated in the order of these fields.
 #[derive(Clone, Default)]
 pub(crate) struct KeyCondition {
+    /// Whether it starts at the second column, and the scan applies it to each value of the first (a skip scan).
+    pub(crate) skips_first: bool,
     /// The equalities on the leading columns.
     pub(crate) equal: Vec<Equal>,
     /// The bounds of the next column.
@@ -53,6 +58,44 @@ pub(crate) struct Bound {
 pub(crate) struct Span {
     pub(crate) start: Vec<u8>,
     pub(crate) end: Option<Vec<u8>>,
+}
+
+impl Span {
+    #[inline]
+    pub(crate) fn range(&self) -> KeyRange<'_> {
+        KeyRange { start: Included(&self.start), end: self.end.as_deref().map_or(Unbounded, Excluded) }
+    }
+}
+
+/// The progress of a skip scan.
+pub(crate) struct SkipScan {
+    /// The keys whose first column has not been visited, unless none can remain.
+    pub(crate) rest: Option<Span>,
+    /// The spans of the condition, without the first column.
+    suffixes: Vec<Span>,
+}
+
+impl SkipScan {
+    pub(crate) fn new(suffixes: Vec<Span>) -> Self {
+        Self { rest: (!suffixes.is_empty()).then_some(Span { start: Vec::new(), end: None }), suffixes }
+    }
+
+    /// Returns the spans for the value that `key` has in the `first` column, and removes that value from the rest.
+    pub(crate) fn visit(&mut self, first: &KeyPart, key: &[u8], backward: bool) -> Result<Vec<Span>, SqlError> {
+        let mut reader = KeyReader::new(key);
+        skip(&first.encoding, &mut reader)?;
+        let prefix = &key[..key.len() - reader.rest().len()];
+        self.rest = match backward {
+            true => Some(Span { start: Vec::new(), end: Some(prefix.to_vec()) }),
+            false => prefix_end(prefix).map(|start| Span { start, end: None }),
+        };
+        let join = |suffix: &[u8]| [prefix, suffix].concat();
+        let span = |own: &Span| Span {
+            start: join(&own.start),
+            end: own.end.as_deref().map(join).or_else(|| prefix_end(prefix)),
+        };
+        Ok(self.suffixes.iter().map(span).collect())
+    }
 }
 
 /// Replaces `out` with the key that has these values. Returns `false` if no row can match.

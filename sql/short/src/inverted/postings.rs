@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use cairn_base::SpaceId;
 use cairn_base::key::prefix_end;
-use cairn_txn::{Direction, Shard, Txn};
+use cairn_txn::{Direction, ReadTask, Shard, Txn};
 use smallvec::SmallVec;
 
 use super::region::{Reading, RegionScan, key_range};
@@ -28,6 +28,9 @@ const BATCH_KEYS: (usize, usize) = (4, 128);
 
 /// The number of batches of the current size that a read from disk loads.
 const FETCH_BATCHES: usize = 8;
+
+/// The number of keys of the shortest list at which a read from disk also loads another list.
+const FETCH_SEEKS: usize = 64;
 
 /// The number of collected keys from which a region counts as large.
 const LARGE_REGION_KEYS: usize = 512;
@@ -111,11 +114,13 @@ pub(super) struct PostingList {
     moves: usize,
     /// Whether the batch contains the last key of the list.
     is_last: bool,
+    /// Whether the scan jumps over most of its keys.
+    is_skipped: bool,
 }
 
 impl PostingList {
     fn new(entries: Entries) -> Self {
-        Self { entries, bytes: Vec::new(), ends: Vec::new(), next: 0, moves: 0, is_last: false }
+        Self { entries, bytes: Vec::new(), ends: Vec::new(), next: 0, moves: 0, is_last: false, is_skipped: false }
     }
 
     pub(super) fn of_token(space: SpaceId, prefix: Vec<u8>) -> Self {
@@ -162,6 +167,7 @@ impl PostingList {
     fn read(&mut self, shard: &Shard, txn: &Txn, target: &[u8], new_bytes: &mut usize) -> Result<(), Stop> {
         let wanted = if self.moves * 3 > self.ends.len() { self.ends.len() * 2 } else { self.ends.len() / 2 };
         let wanted = wanted.clamp(BATCH_KEYS.0, BATCH_KEYS.1);
+        self.is_skipped = wanted == BATCH_KEYS.0;
         self.bytes.clear();
         self.ends.clear();
         (self.next, self.moves) = (0, 0);
@@ -284,6 +290,26 @@ impl Postings {
             keys.push(key.clone());
         }
         keys
+    }
+
+    /// Returns the reads that follow one which has missed the cache. An intersection seeks in the current list to each
+    /// key of the list that has moved the target.
+    pub(super) fn following_seeks(&self, shard: &Shard, txn: &Txn) -> Vec<ReadTask> {
+        let leader = self.lists.iter().find(|list| list.head() == Some(&self.target[..])).map(|list| &list.entries);
+        let (Node::AtLeast(2.., _), Some(Entries::Token(leader, token)), Entries::Token(space, prefix)) =
+            (&self.root, leader.filter(|_| self.lists[self.turn].is_skipped), &self.lists[self.turn].entries)
+        else {
+            return Vec::new();
+        };
+        let (end, mut tasks) = (prefix_end(prefix), Vec::new());
+        let mut add = |key: &[u8]| {
+            let start = [&prefix[..], key].concat();
+            let task = shard.prefetch(txn, *space, key_range(&start, end.as_deref()), Direction::Forward);
+            tasks.extend(task.ok().flatten().map(|task| task.with_rows_max(BATCH_KEYS.0)));
+        };
+        // The search itself meets any error later.
+        drop(read_token((shard, txn), (*leader, &token[..]), &self.target, FETCH_SEEKS, &mut add));
+        tasks
     }
 
     fn awaits_only_large_regions(&self) -> bool {

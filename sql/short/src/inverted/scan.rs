@@ -10,6 +10,7 @@ use super::postings::{Candidate, Postings};
 use super::search::Search;
 use crate::api::Stop;
 use crate::exec::evaluator::{Evaluator, Expressions};
+use crate::exec::read_ahead::unrecorded;
 use crate::exec::scan::{BATCH_ENTRIES_MAX, PREFETCH_KEYS_MAX, RowUsage, SEEK_UNITS, ScanTarget, fetch_together};
 use crate::exec::{Context, Memory, Node, Operator};
 use crate::shape::decode_key;
@@ -120,6 +121,10 @@ impl InvertedScan {
         };
         let found = postings.advance(cx.exec.shard, cx.exec.txn, &mut || cx.work.count(1), &mut self.key);
         self.memory.charge(cx, postings.take_new_bytes())?;
+        if let Err(Stop::Fetch(task)) = found {
+            let others = unrecorded(cx.exec, |exec| postings.following_seeks(exec.shard, exec.txn));
+            return Err(Stop::Fetch(Box::new(task.with_others(others))));
+        }
         let Some(candidate) = found? else { return Ok(Phase::End) };
         let is_proved = candidate == Candidate::Listed && self.is_exact && !usage.skips_locked;
         Ok(Phase::Read { is_proved: is_proved || self.plan.recheck.is_empty() })
@@ -152,12 +157,8 @@ impl InvertedScan {
     #[cold]
     fn fetch_following(&self, task: Box<ReadTask>, cx: &mut Context<'_, '_>) -> Stop {
         let Some(Source::Postings(postings)) = &self.source else { return Stop::Fetch(task) };
-        // Looking ahead must not enter the read set.
-        let view = cx.exec.txn.set_view(None);
-        cx.exec.txn.set_view(view.map(|view| view.unrecorded()));
         let most = if self.plan.may_stop { BATCH_ENTRIES_MAX } else { PREFETCH_KEYS_MAX };
-        let mut keys = postings.peek(cx.exec.shard, cx.exec.txn, most);
-        cx.exec.txn.set_view(view);
+        let mut keys = unrecorded(cx.exec, |exec| postings.peek(exec.shard, exec.txn, most));
         keys.insert(0, self.key.clone());
         fetch_together(task, keys, cx.exec)
     }

@@ -37,6 +37,9 @@ pub(super) const INVERTED_SEARCH: f64 = 0.002;
 /// The rows from which a wrong choice of path is costly enough to keep a second one.
 pub(super) const LARGE_TABLE_ROWS: u64 = 2_000;
 
+/// The least average number of entries with the same first column for which a skip scan is considered.
+const SKIPPED_ENTRIES_MIN: f64 = 100.0;
+
 /// A way to read a table.
 pub(crate) struct Access {
     pub(crate) method: Method,
@@ -102,6 +105,10 @@ impl Access {
     /// Returns whether it finds at most one row.
     pub(super) fn is_single(&self) -> bool {
         matches!(&self.method, Method::Index(scan) if scan.condition.is_single())
+    }
+
+    pub(super) fn is_skip_scan(&self) -> bool {
+        matches!(&self.method, Method::Index(scan) if scan.condition.skips_first)
     }
 
     /// Returns whether it is a search for nearest neighbours.
@@ -192,7 +199,7 @@ impl<'a> AccessPlanner<'a> {
         bounded.min_by(|a, b| paths[*a].cost.total.total_cmp(&paths[*b].cost.total))
     }
 
-    /// Returns one path for each usable index. The first is that of the primary key.
+    /// Returns the paths of the usable indexes. The first is that of the primary key.
     fn index_paths(&self, given: Restrictions<'_, '_>, order: &[ExprSort]) -> Vec<Access> {
         let terms = self.finder.terms(given.conjuncts);
         let is_usable = |which: &IndexRef| {
@@ -202,21 +209,49 @@ impl<'a> AccessPlanner<'a> {
                 index.exclusion.is_none() && index.predicate().is_none_or(is_implied)
             })
         };
-        self.shape.all_indexes().filter(is_usable).map(|which| self.index_path(which, &terms, given, order)).collect()
+        let mut paths = Vec::new();
+        for which in self.shape.all_indexes().filter(is_usable) {
+            paths.push(self.index_path(which, None, &terms, given, order));
+            let skipping = self
+                .skipped_values(which, &terms)
+                .map(|values| self.index_path(which, Some(values), &terms, given, order));
+            paths.extend(
+                skipping.filter(|path| !path.used.is_empty() && path.cost.total < self.statistics.rows() * ENTRY),
+            );
+        }
+        paths
     }
 
+    /// Returns the number of values in the first column of an index, if they are few and the terms start at the second.
+    fn skipped_values(&self, index: IndexRef, terms: &[Term<'_>]) -> Option<f64> {
+        let [first, second, ..] = self.shape.parts(index) else { return None };
+        let has_term =
+            |part: &KeyPart| terms.iter().any(|term| term.column == part.column && !matches!(term.test, Test::NotNull));
+        // The scan of a partition is chosen without statistics, so it would not skip.
+        if has_term(first) || !has_term(second) || self.read.is_none() || self.statistics.row_count() < LARGE_TABLE_ROWS
+        {
+            return None;
+        }
+        let values = self.statistics.sample.as_ref()?.column(&self.shape.table, first.column)?.distinct();
+        (values * SKIPPED_ENTRIES_MIN <= self.statistics.rows()).then_some(values)
+    }
+
+    /// Returns the scan of one index. It is a skip scan if `skipped` has the number of values in the first column.
     fn index_path(
         &self,
         index: IndexRef,
+        skipped: Option<f64>,
         terms: &[Term<'_>],
         given: Restrictions<'_, '_>,
         order: &[ExprSort],
     ) -> Access {
-        let parts = self.shape.parts(index);
+        let parts = &self.shape.parts(index)[usize::from(skipped.is_some())..];
         let mut scan = IndexScan { index, ..IndexScan::whole() };
+        scan.condition.skips_first = skipped.is_some();
         let equal = leading_equalities(parts, terms);
         let probes: f64 = equal.iter().map(|term| scan.add_equality(term, given)).product();
         scan.condition.is_point = equal.len() == parts.len()
+            && skipped.is_none()
             && (index == IndexRef::Primary || self.shape.is_unique(index))
             && !scan.condition.equal.contains(&Equal::Null);
         let range = scan.add_range(&parts[equal.len()..], terms);
@@ -229,11 +264,16 @@ impl<'a> AccessPlanner<'a> {
         let group = self.statistics.group_rows(self.shape.space(index), equal.len());
         let rows = match scan.condition.is_point {
             true => probes,
+            false if skipped.is_some() => {
+                let used: Vec<usize> = equal.iter().chain(&range).map(|term| term.conjunct).collect();
+                self.statistics.rows() * self.fraction(given, &used)
+            }
             false => {
                 self.sampled_rows(index, (&equal, &range), given, probes * group).unwrap_or(probes * group * fraction)
             }
         };
         let (rows, per_row) = (rows.min(self.statistics.rows()), self.entry_cost(index));
+        let seeks = skipped.map_or(probes.max(1.0), |values| values * (1.0 + probes));
         let startup = if index == IndexRef::Primary && scan.condition.is_whole() { 0.0 } else { SEEK };
         let (sorted, backward) = self.order_of(&scan, terms, order);
         scan.backward = backward;
@@ -248,7 +288,7 @@ impl<'a> AccessPlanner<'a> {
             enforced: used.filter(is_exact).map(|term| term.conjunct).chain(in_predicate).collect(),
             method: Method::Index(scan),
             sorted,
-            cost: Cost { rows, startup, total: probes.max(1.0) * SEEK + rows * per_row, once: 0.0 },
+            cost: Cost { rows, startup, total: seeks * SEEK + rows * per_row, once: 0.0 },
         }
     }
 

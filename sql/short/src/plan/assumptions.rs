@@ -28,7 +28,7 @@ const ASSUMPTIONS_MAX: usize = 32;
 const FEW_ROWS: f64 = 16.0;
 
 /// The microseconds up to which a plan without alternatives serves all values.
-const CHEAP_MICROS: f64 = 500.0;
+pub(super) const CHEAP_MICROS: f64 = 500.0;
 
 /// What is estimated from some operands.
 pub(super) enum Subject {
@@ -36,6 +36,8 @@ pub(super) enum Subject {
     Search(Arc<TableSample>, Arc<Search>),
     /// The value of LIMIT or OFFSET, as a multiple of one row.
     Count,
+    /// Whether all operands are not NULL: all rows if so, and otherwise none.
+    NotNull,
 }
 
 /// An estimate, and the means to repeat it for other values.
@@ -66,7 +68,7 @@ impl Subject {
             (Self::Search(_, a), Self::Search(_, b)) => {
                 a.indexes().iter().map(|index| index.oid).eq(b.indexes().iter().map(|index| index.oid))
             }
-            (Self::Count, Self::Count) => true,
+            (Self::Count, Self::Count) | (Self::NotNull, Self::NotNull) => true,
             _ => false,
         }
     }
@@ -85,6 +87,7 @@ impl Subject {
                 let fraction = guard::attempt(|| Ok(search.fraction(&values, context, &share))).ok()??;
                 Some(Selection::of_fraction(fraction.min(1.0)))
             }
+            Self::NotNull => Some(Selection::of_fraction(if values.iter().any(Datum::is_null) { 0.0 } else { 1.0 })),
             Self::Count => Some(Selection::of_fraction(number(values.first()?).unwrap_or(f64::from(u32::MAX)))),
         }
     }

@@ -6,8 +6,9 @@ use cairn_sql_binder::tree::{Body, Distinct, Expr, OutputColumn, Query, RelId, S
 use cairn_sql_types::comparison::{Comparison, comparable};
 use cairn_sql_types::kernel::Volatility;
 use cairn_sql_types::members::Members;
-use cairn_sql_types::{Type, TypeId, operators};
+use cairn_sql_types::{Datum, Type, TypeId, operators};
 
+use super::assumptions::Subject;
 use super::cost::{Cost, EXPRESSION, ROUTINE, TEXT_PARSING, UNKNOWN_ROWS};
 use super::{Planned, Planner};
 
@@ -66,6 +67,26 @@ impl Planner<'_> {
             cost = Cost { rows: inner.rows, ..cost.after(inner, !subquery.outer.is_empty()) };
         }
         Ok(cost)
+    }
+
+    /// Returns a one-time filter for conjuncts that cannot hold, because one compares with NULL in this execution.
+    pub(super) fn null_gate<'e>(&self, conjuncts: impl Iterator<Item = &'e Expr>) -> Planned<Option<Rc<Conjunct>>> {
+        let mut operands: Vec<&Expr> = Vec::new();
+        for conjunct in conjuncts {
+            if let Expr::Call { function, args, .. } = conjunct
+                && Comparison::of(function).is_some()
+            {
+                // IS NOT NULL also tests the fields of a record.
+                let scalars = args.iter().filter(|arg| !arg.ty().id.is_record());
+                operands.extend(scalars.filter(|arg| matches!(arg, Expr::Param(..) | Expr::Const(Datum::Null, _))));
+            }
+        }
+        let estimate = self.assumptions.estimate(Subject::NotNull, &operands, f64::from(u32::MAX));
+        if estimate.is_none_or(|found| found.fraction > 0.0) {
+            return Ok(None);
+        }
+        let tests = operands.into_iter().map(|operand| Expr::IsNull { arg: Box::new(operand.clone()), negated: true });
+        self.conjunct(Expr::And(tests.collect()), false).map(Some)
     }
 
     /// Adds implied conjuncts that give the join search more ways to reach a table by an index.

@@ -8,6 +8,7 @@ use std::rc::Rc;
 use cairn_sql_binder::tree::{ExprSort, FromItem, RelId};
 use rustc_hash::FxHashMap;
 
+use super::assumptions::CHEAP_MICROS;
 use super::conjunct::{Conjunct, Conjuncts, equality, is_volatile, is_volatile_call};
 use super::cost::{BUFFER, Cost, ENTRY, LOOPS};
 use super::from::{Flat, Item};
@@ -99,6 +100,13 @@ impl Planner<'_> {
             }
         }
         let mut path = search.best()?;
+        if path.cost.per_loop(1.0) > CHEAP_MICROS
+            && let Some(test) = self.null_gate(search.conjuncts.iter().map(|(conjunct, _)| &conjunct.expr))?
+        {
+            gate.push(test);
+            self.assumptions.count_alternatives(2);
+            (path.cost, path.runner_up) = (Cost::of_rows(1.0), None);
+        }
         let finish = |path: &mut JoinPath| {
             path.cost = gate.iter().fold(filtered(path.cost, &last, 1.0), |cost, test| cost.after(test.cost, true));
             (path.gate, path.last) = (in_test_order(&gate), in_test_order(&last));
@@ -304,7 +312,8 @@ fn is_found_by_key(input: &Input, item: &Item<'_>) -> bool {
         _ => return false,
     };
     let is_join = |conjunct: &Rc<Conjunct>| conjunct.relations.iter().any(|rel| !item.provides.contains(rel));
-    access.is_single() || used.iter().any(|conjunct| is_join(conjunct) && equality(&conjunct.expr).is_some())
+    access.is_single()
+        || !access.is_skip_scan() && used.iter().any(|conjunct| is_join(conjunct) && equality(&conjunct.expr).is_some())
 }
 
 /// Returns whether running an item again could return other rows or repeat a side effect.

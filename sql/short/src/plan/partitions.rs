@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use cairn_sql_binder::tree::{Expr, ExprSort, RelId};
-use cairn_sql_catalog::partition::ColumnMap;
+use cairn_sql_catalog::partition::{ColumnMap, Strategy};
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_types::{Datum, SqlError, Type, TypeId};
 
@@ -132,6 +132,10 @@ impl Planner<'_> {
         let order = &order[..order.iter().take_while(is_column).count()];
         let (sample, visited) = (self.representative(table), self.partitions_visited(rel, table, &plain));
         let is_sampled = self.statistics(&sample).sample.is_some();
+        let range_key = table.partition_key().filter(|key| key.strategy == Strategy::Range);
+        let follows_bounds = range_key.zip(order.first()).is_some_and(
+            |(key, first)| matches!(first.expr, Expr::Column(_, column, _) if key.columns[0].column() == Some(column)),
+        );
         let input = |of_sample: Rc<Input>| {
             let Input { source: Source::Table(_, _, access, used), cost, analytics_surcharge, sorted, .. } =
                 Rc::into_inner(of_sample)?
@@ -156,7 +160,7 @@ impl Planner<'_> {
             }
             let bounds_scan = |at: &usize| is_sampled && used.iter().any(|own| Rc::ptr_eq(own, &pushed[*at]));
             let preferred = (0..pushed.len()).filter(bounds_scan).collect();
-            let startup = if sorted > 0 { cost.startup * visited } else { cost.startup };
+            let startup = if sorted > 0 && !follows_bounds { cost.startup * visited } else { cost.startup };
             // A unique key of the parent finds one row, however many partitions are searched.
             let rows = if access.is_single() { cost.rows } else { cost.rows * visited };
             let cost = Cost { rows, startup, total: cost.total * visited, once: cost.once };

@@ -124,6 +124,7 @@ pub(super) fn lock_and_look(
         IndexRef::Primary => buffers.key.extend_from_slice(&buffers.entry),
         IndexRef::Index(_) => {
             std::mem::swap(&mut buffers.key, &mut buffers.old);
+            shape.keep_primary(which, &mut buffers.key)?;
             writer.lock_row(shape.table.space, &buffers.key, lock)?;
             buffers.old.clear();
             if !writer.shard.get(writer.txn, shape.table.space, &buffers.key, &mut buffers.old)? {

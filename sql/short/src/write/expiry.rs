@@ -31,6 +31,7 @@ impl Writer<'_> {
             if !self.shard.get_locked(self.txn, shape.space(which), key, &mut buffers.key)? {
                 return Ok(false);
             }
+            shape.keep_primary(which, &mut buffers.key)?;
         }
         self.lock_row(space, &buffers.key, LockMode::Update)?;
         if !self.shard.get(self.txn, space, &buffers.key, &mut buffers.old)? {

@@ -225,11 +225,13 @@ impl<'a> Writer<'a> {
             match index.entry(&row, &buffers.key, self.context, &mut buffers.entry)? {
                 Entry::Unique => {
                     self.claim(table, IndexRef::Index(at), &buffers.entry, &mut buffers.found, &row)?;
-                    self.shard.put(self.txn, space, &buffers.entry, &buffers.key)?;
+                    let value = index.entry_value(Entry::Unique, &row, &buffers.key)?;
+                    self.shard.put(self.txn, space, &buffers.entry, &value)?;
                 }
                 Entry::Shared => {
                     self.exclude(table, at, &row, &buffers.key)?;
-                    self.shard.put_covered(self.txn, space, &buffers.entry, &[])?;
+                    let value = index.entry_value(Entry::Shared, &row, &buffers.key)?;
+                    self.shard.put_covered(self.txn, space, &buffers.entry, &value)?;
                 }
                 Entry::None => {}
             }
@@ -285,7 +287,7 @@ impl<'a> Writer<'a> {
         }
         self.shard.put(self.txn, shape.table.space, new_key, new)?;
         for (at, index) in shape.indexes.iter().enumerate() {
-            if !moved && !changes.iter().any(|(column, _)| index.depends_on(*column)) {
+            if !moved && !changes.iter().any(|(column, _)| index.depends_on(*column) || index.includes(*column)) {
                 continue;
             }
             entry.clear();
@@ -293,10 +295,14 @@ impl<'a> Writer<'a> {
             let was = self.stored_entry(index, &before, key, entry)?;
             let is = index.entry(&after, new_key, self.context, new_entry)?;
             let same = was == is && entry == new_entry && index.exclusion.is_none();
+            let (space, value) = (index.index.space, index.entry_value(is, &after, new_key)?);
             if same && (!moved || is == Entry::None) {
+                // The row's lock protects the included columns. A lock on the key would block foreign key checks.
+                if is != Entry::None && value != index.entry_value(was, &before, key)? {
+                    self.shard.put_covered(self.txn, space, new_entry, &value)?;
+                }
                 continue;
             }
-            let space = index.index.space;
             if !same {
                 if is == Entry::Unique {
                     self.claim(table, IndexRef::Index(at), new_entry, found, &after)?;
@@ -307,10 +313,10 @@ impl<'a> Writer<'a> {
                 self.lock_check(space, new_entry, LockMode::Update)?;
             }
             match is {
-                Entry::Unique => self.shard.put(self.txn, space, new_entry, new_key)?,
+                Entry::Unique => self.shard.put(self.txn, space, new_entry, &value)?,
                 Entry::Shared => {
                     self.exclude(table, at, &after, new_key)?;
-                    self.shard.put_covered(self.txn, space, new_entry, &[])?;
+                    self.shard.put_covered(self.txn, space, new_entry, &value)?;
                 }
                 Entry::None => {}
             }

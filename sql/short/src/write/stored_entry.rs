@@ -51,7 +51,10 @@ impl Writer<'_> {
             }
         }
         let (space, mut found) = (index.index.space, Vec::new());
-        if index.index.is_exclusive() && self.shard.get_locked(self.txn, space, out, &mut found)? && found == key {
+        if index.index.is_exclusive()
+            && self.shard.get_locked(self.txn, space, out, &mut found)?
+            && index.index.primary_in(&found)? == key
+        {
             return Ok(Entry::Unique);
         }
         out.extend_from_slice(key);
@@ -80,7 +83,7 @@ impl Writer<'_> {
             };
             if index.primary_of(entry.key, entry.value)? == key {
                 out.extend_from_slice(entry.key);
-                return Ok(if entry.value.is_empty() { Entry::Shared } else { Entry::Unique });
+                return Ok(if index.index.primary_in(entry.value)?.is_empty() { Entry::Shared } else { Entry::Unique });
             }
         }
         Ok(Entry::None)

@@ -1,0 +1,85 @@
+//! The upgrade gate for definitions of remote tables that a coordinator of an earlier release would not enforce.
+//!
+//! DDL cannot add the first one while such an instance is connected. It stores a catalog row, after which such an
+//! instance gets no lease and cannot open the catalog.
+
+use std::cell::{OnceCell, RefCell};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cairn_sql_catalog::index_keys::KEY_FORMAT;
+use cairn_sql_catalog::schema::{Distribution, IndexKey, Table};
+use cairn_sql_catalog::sharding::is_enforceable_when_sharded;
+use cairn_sql_catalog::{Catalog, Oid, leased};
+use cairn_sql_types::functions::cql::TOKEN;
+use cairn_sql_types::{SqlError, SqlState};
+use cairn_txn::{Shard, Txn};
+
+use crate::core::Core;
+use crate::failure::catalog_error;
+
+/// Returns the address of a member of the primary replica set that runs an earlier release.
+pub(super) type FindOutdatedMember = Box<dyn Fn() -> Option<String>>;
+
+/// The instances that are known to run an earlier release.
+#[derive(Default)]
+pub(super) struct OutdatedInstances {
+    /// Those that have a lease link.
+    pub(super) holders: RefCell<BTreeSet<String>>,
+    pub(super) find_member: OnceCell<FindOutdatedMember>,
+}
+
+/// Returns a table's gated definitions: its coordinator checks, its cross-shard EXCLUDE and deferrable unique
+/// constraints, its CQL token index, and itself if it is the root of a partition tree or has a `distribution_hash`.
+fn gated_definitions(table: &Table) -> BTreeSet<Oid> {
+    let mut found = BTreeSet::from_iter(table.bucket_hash().map(|_| table.oid));
+    let is_token = |key: &IndexKey| matches!(key, IndexKey::Expression(own) if own.text.contains(TOKEN));
+    found.extend(
+        table.indexes.iter().filter(|own| own.columns.iter().any(|part| is_token(&part.key))).map(|own| own.oid),
+    );
+    if !table.clusters.is_empty() {
+        found.extend(table.checks.iter().filter(|check| table.is_coordinator_check(check)).map(|check| check.oid));
+        found.extend((table.is_partitioned() && table.partition_of().is_none()).then_some(table.oid));
+    }
+    if let (Some(_), Distribution::By(by)) = (&table.spread, &table.distribution) {
+        found.extend(table.indexes.iter().filter(|own| !is_enforceable_when_sharded(own, by)).map(|own| own.oid));
+    }
+    found
+}
+
+/// Returns whether a catalog change must pass [`admit_definitions`].
+pub fn gates_definitions(core: &Core) -> bool {
+    core.has_remote_tiers() || core.grantor.outdated.find_member.get().is_some_and(|find| find().is_some())
+}
+
+/// Fails with 55000 if a catalog change adds a gated definition during a rolling upgrade. The transaction must hold the
+/// catalog lock.
+pub fn admit_definitions(
+    core: &Core,
+    (shard, txn): (&Shard, &mut Txn),
+    before: &Catalog,
+    after: &Catalog,
+) -> Result<(), SqlError> {
+    let has_new = |table: &&Arc<Table>| match before.table(table.oid) {
+        Some(was) => !Arc::ptr_eq(was, table) && !gated_definitions(table).is_subset(&gated_definitions(was)),
+        None => !gated_definitions(table).is_empty(),
+    };
+    let Some(table) = after.tables().find(has_new) else { return Ok(()) };
+    if leased::has_coordinator_constraints(shard, txn).map_err(catalog_error)? {
+        return Ok(());
+    }
+    let OutdatedInstances { holders, find_member } = &core.grantor.outdated;
+    let Some(instance) = holders.borrow().first().cloned().or_else(|| find_member.get()?()) else {
+        return leased::enable_coordinator_constraints(shard, txn).map_err(catalog_error);
+    };
+    let message = format!("cannot give table \"{}\" this definition during an upgrade", table.name);
+    Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        .detail(format!("Instance {} runs an earlier release, which may not enforce it.", instance.trim_end()))
+        .hint("Upgrade all instances first."))
+}
+
+/// Returns the newest key format that the replicas and the lease holders are known to read.
+pub fn common_key_format(core: &Core) -> u32 {
+    let of_holders = if core.grantor.outdated.holders.borrow().is_empty() { KEY_FORMAT } else { 2 };
+    core.replica_key_format.get().and_then(|common| common()).unwrap_or(KEY_FORMAT).min(of_holders)
+}
