@@ -1,11 +1,13 @@
 //! Cursors. They merge the transaction's own writes, the overlay and the engine in key order, with that precedence.
 
 use std::cmp::Ordering;
+use std::sync::Arc;
 
 use cairn_base::{LogIndex, SpaceId, Timestamp};
 use cairn_engine_api::{Cursor, Direction, EngineError, Entry, KeyRange};
 
 use crate::bounds::OwnedRange;
+use crate::column_read_set::ColumnReadSet;
 use crate::engines::Registered;
 use crate::error::TxnError;
 use crate::fetch::ReadTask;
@@ -178,6 +180,7 @@ pub struct TxnCursor<'a> {
     pub(crate) range: KeyRange<'a>,
     pub(crate) direction: Direction,
     pub(crate) tracking: bool,
+    pub(crate) columns: Option<&'a Arc<dyn ColumnReadSet>>,
     pub(crate) pulled: Pulled,
 }
 
@@ -215,7 +218,14 @@ impl Pulled {
     }
 }
 
-impl TxnCursor<'_> {
+impl<'a> TxnCursor<'a> {
+    /// Declares that the reader uses only these columns, so that changes to others do not conflict with the scan.
+    #[doc(hidden)]
+    #[inline]
+    pub fn set_columns(&mut self, columns: Option<&'a Arc<dyn ColumnReadSet>>) {
+        self.columns = columns;
+    }
+
     /// Returns the next row in the cursor's direction, or `None` at the end. The cursor is unusable after an error.
     /// [`TxnError::NotResident`] carries the task that loads the missing rows into memory.
     #[expect(clippy::should_implement_trait, reason = "a lending cursor is no Iterator")]
@@ -227,7 +237,7 @@ impl TxnCursor<'_> {
             }
             Err(EngineError::NotResident) => {
                 let range = OwnedRange::copy(self.range);
-                let engine = std::sync::Arc::clone(&self.engine.engine);
+                let engine = Arc::clone(&self.engine.engine);
                 let task = ReadTask::range(engine, self.space, range, self.direction, self.at);
                 let rows_max = self.pulled.rows + self.pulled.deleted + ReadTask::ROWS_AHEAD;
                 Err(TxnError::NotResident(Box::new(task.with_rows_max(rows_max))))
@@ -244,7 +254,7 @@ impl Drop for TxnCursor<'_> {
             return;
         }
         if let Some(last) = self.pulled.upto() {
-            self.state.reads.borrow_mut().pulled(self.space, self.range, self.direction, last);
+            self.state.reads.borrow_mut().pulled(self.space, self.range, self.direction, last, self.columns);
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The read set. It records keys and ranges rather than rows, so a phantom conflicts like any other write.
 
+use std::num::NonZeroU32;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -26,7 +27,7 @@ const RECENT_COLUMN_SETS: usize = 8;
 pub(crate) struct Remembered<'a> {
     pub(crate) space: SpaceId,
     pub(crate) read: Read<'a>,
-    /// The columns of a point read. `None` means the whole row.
+    /// The columns that were read. `None` means the whole row.
     pub(crate) columns: Option<&'a Arc<dyn ColumnReadSet>>,
 }
 
@@ -35,7 +36,7 @@ pub(crate) struct Remembered<'a> {
 pub(crate) struct ReadSet {
     arena: Vec<u8>,
     reads: Vec<Stored>,
-    /// The column sets of point reads. They are only ever cleared together.
+    /// The column sets of the reads. They are only ever cleared together.
     column_sets: Vec<Arc<dyn ColumnReadSet>>,
     /// Incremented by each collapse, which invalidates earlier marks.
     epoch: u32,
@@ -52,12 +53,13 @@ pub(crate) struct ReadSet {
 struct Stored {
     space: SpaceId,
     what: StoredRead,
+    /// The position of its column set, counted from 1.
+    columns: Option<NonZeroU32>,
 }
 
 #[derive(Clone, Copy, Debug)]
 enum StoredRead {
-    /// A key and the index of its column set.
-    Point(Slice, Option<u32>),
+    Point(Slice),
     Range(Bound<Slice>, Bound<Slice>),
 }
 
@@ -120,25 +122,36 @@ impl ReadSet {
             return;
         }
         let key = self.store(key);
-        let columns = columns.map(|columns| self.intern_column_set(columns));
-        self.push(space, StoredRead::Point(key, columns));
+        self.push(space, StoredRead::Point(key), columns);
     }
 
     pub(crate) fn range(&mut self, space: SpaceId, range: KeyRange<'_>) {
+        self.range_of_columns(space, range, None);
+    }
+
+    /// Records a read of a range, limited to the columns in `columns`.
+    fn range_of_columns(&mut self, space: SpaceId, range: KeyRange<'_>, columns: Option<&Arc<dyn ColumnReadSet>>) {
         let start = self.store_bound(range.start);
         let end = self.store_bound(range.end);
-        self.push(space, StoredRead::Range(start, end));
+        self.push(space, StoredRead::Range(start, end), columns);
     }
 
     /// Records the part of `range` that a cursor has read: up to `last` in its direction, or all of it if `last` is
     /// `None`.
-    pub(crate) fn pulled(&mut self, space: SpaceId, range: KeyRange<'_>, direction: Direction, last: Option<&[u8]>) {
+    pub(crate) fn pulled(
+        &mut self,
+        space: SpaceId,
+        range: KeyRange<'_>,
+        direction: Direction,
+        last: Option<&[u8]>,
+        columns: Option<&Arc<dyn ColumnReadSet>>,
+    ) {
         let part = match (last, direction) {
             (None, _) => range,
             (Some(key), Direction::Forward) => KeyRange { end: Bound::Included(key), ..range },
             (Some(key), Direction::Backward) => KeyRange { start: Bound::Included(key), ..range },
         };
-        self.range(space, part);
+        self.range_of_columns(space, part, columns);
     }
 
     /// Adds all reads of `other`.
@@ -146,7 +159,7 @@ impl ReadSet {
         for Remembered { space, read, columns } in other.iter() {
             match read {
                 Read::Point(key) => self.point(space, key, columns),
-                Read::Range(range) => self.range(space, range),
+                Read::Range(range) => self.range_of_columns(space, range, columns),
             }
         }
     }
@@ -189,26 +202,32 @@ impl ReadSet {
 
     /// Returns whether the last recorded read already covers this one.
     fn repeats(&self, space: SpaceId, key: &[u8], columns: Option<&Arc<dyn ColumnReadSet>>) -> bool {
-        let Some(Stored { space: last, what: StoredRead::Point(at, seen) }) = self.reads.last() else { return false };
-        let covers =
-            |seen: &u32| columns.is_some_and(|columns| Arc::ptr_eq(&self.column_sets[*seen as usize], columns));
+        let Some(Stored { space: last, what: StoredRead::Point(at), columns: seen }) = self.reads.last() else {
+            return false;
+        };
+        let covers = |seen: &NonZeroU32| columns.is_some_and(|columns| Arc::ptr_eq(self.column_set(*seen), columns));
         *last == space && self.slice(*at) == key && seen.as_ref().is_none_or(covers)
     }
 
-    /// Stores a column set if necessary and returns its index.
-    fn intern_column_set(&mut self, columns: &Arc<dyn ColumnReadSet>) -> u32 {
+    fn column_set(&self, position: NonZeroU32) -> &Arc<dyn ColumnReadSet> {
+        &self.column_sets[position.get() as usize - 1]
+    }
+
+    /// Stores a column set if necessary and returns its position.
+    fn intern_column_set(&mut self, columns: &Arc<dyn ColumnReadSet>) -> NonZeroU32 {
         let recent = self.column_sets.iter().enumerate().rev().take(RECENT_COLUMN_SETS);
         let known = recent.filter(|(_, known)| Arc::ptr_eq(known, columns)).map(|(number, _)| number).next();
         let number = known.unwrap_or_else(|| {
             self.column_sets.push(Arc::clone(columns));
             self.column_sets.len() - 1
         });
-        number as u32
+        NonZeroU32::MIN.saturating_add(number as u32)
     }
 
-    fn push(&mut self, space: SpaceId, what: StoredRead) {
+    fn push(&mut self, space: SpaceId, what: StoredRead, columns: Option<&Arc<dyn ColumnReadSet>>) {
+        let columns = columns.map(|columns| self.intern_column_set(columns));
         self.used = true;
-        self.reads.push(Stored { space, what });
+        self.reads.push(Stored { space, what, columns });
         if self.memory_bytes() > self.collapse_at {
             self.collapse();
         }
@@ -229,14 +248,15 @@ impl ReadSet {
     }
 
     fn resolve(&self, stored: &Stored) -> Remembered<'_> {
-        let (read, columns) = match stored.what {
-            StoredRead::Point(key, columns) => (Read::Point(self.slice(key)), columns),
+        let read = match stored.what {
+            StoredRead::Point(key) => Read::Point(self.slice(key)),
             StoredRead::Range(start, end) => {
                 let bound = |bound: Bound<Slice>| bound.map(|slice| self.slice(slice));
-                (Read::Range(KeyRange { start: bound(start), end: bound(end) }), None)
+                Read::Range(KeyRange { start: bound(start), end: bound(end) })
             }
         };
-        Remembered { space: stored.space, read, columns: columns.map(|number| &self.column_sets[number as usize]) }
+        let columns = stored.columns.map(|number| self.column_set(number));
+        Remembered { space: stored.space, read, columns }
     }
 
     /// Replaces all reads by one covering range per space.
@@ -263,7 +283,7 @@ impl ReadSet {
         for (space, (start, end)) in &covers {
             let start = self.store_bound(start.as_ref().map(Vec::as_slice));
             let end = self.store_bound(end.as_ref().map(Vec::as_slice));
-            self.reads.push(Stored { space: *space, what: StoredRead::Range(start, end) });
+            self.reads.push(Stored { space: *space, what: StoredRead::Range(start, end), columns: None });
         }
         self.epoch += 1;
         self.collapsed = self.mark();
@@ -298,7 +318,7 @@ mod tests {
         reads.point(SPACE, b"a", None);
         reads.point(SPACE, b"a", None);
         let mark = reads.mark();
-        reads.pulled(SPACE, KeyRange::ALL, Direction::Forward, Some(b"m"));
+        reads.pulled(SPACE, KeyRange::ALL, Direction::Forward, Some(b"m"), None);
         reads.truncate(mark);
         let left: Vec<_> = reads.iter().map(|left| (left.space, left.read)).collect();
         assert_eq!(left, [(SPACE, Read::Point(b"a"))]);
@@ -322,7 +342,7 @@ mod tests {
     #[test]
     fn backward_pull_remembers_the_upper_part() {
         let mut reads = ReadSet::new(1 << 10);
-        reads.pulled(SPACE, KeyRange::ALL, Direction::Backward, Some(b"m"));
+        reads.pulled(SPACE, KeyRange::ALL, Direction::Backward, Some(b"m"), None);
         let left = reads.iter().next().expect("one read");
         assert_eq!(left.read, Read::Range(KeyRange { start: Bound::Included(b"m"), end: Bound::Unbounded }));
     }

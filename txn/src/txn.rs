@@ -393,6 +393,13 @@ impl Txn {
         state.reads.borrow().iter().next().is_some() || !state.guards.borrow().is_empty()
     }
 
+    /// Returns whether its snapshot may advance between two statements, after validating at most `reads_max` reads.
+    #[doc(hidden)]
+    pub fn may_renew_snapshot(&self, reads_max: usize) -> bool {
+        let state = self.state();
+        state.tracking && !(state.pinned || state.is_fixed || state.is_held) && state.reads.borrow().len() <= reads_max
+    }
+
     /// Returns whether it has buffered any write.
     pub fn has_writes(&self) -> bool {
         !self.state().writes.is_empty() || self.state().writes.changes.len() > 0

@@ -104,6 +104,27 @@ impl Window {
         if recent.any(|generation| generation.changed(space, read, since)) { Change::Changed } else { Change::None }
     }
 
+    /// Returns whether `accept` accepts every key in `range` that was written after `since`. A key may repeat. Returns
+    /// `false` if the window does not list those keys.
+    pub(crate) fn all_written(
+        &self,
+        space: SpaceId,
+        range: KeyRange<'_>,
+        since: Timestamp,
+        mut accept: impl FnMut(&[u8]) -> bool,
+    ) -> bool {
+        let Some(bounds) = raw(range) else { return false };
+        let mut recent = self.generations.iter().rev().take_while(|generation| generation.newest > since);
+        self.reaches(since)
+            && recent.all(|generation| {
+                !generation.changed_by_run(space, Read::Range(range), since)
+                    && generation.spaces.get(&space).is_none_or(|window| {
+                        window.whole <= since
+                            && window.keys.range::<[u8], _>(bounds).all(|(key, at)| *at <= since || accept(key))
+                    })
+            })
+    }
+
     /// Returns the number of keys in the window.
     pub fn len(&self) -> usize {
         self.keys
@@ -217,7 +238,11 @@ impl Window {
 impl Generation {
     fn changed(&self, space: SpaceId, read: Read<'_>, since: Timestamp) -> bool {
         self.spaces.get(&space).is_some_and(|window| window.changed(read, since))
-            || self.runs.iter().any(|run| run.record.at > since && run.touches(space, read))
+            || self.changed_by_run(space, read, since)
+    }
+
+    fn changed_by_run(&self, space: SpaceId, read: Read<'_>, since: Timestamp) -> bool {
+        self.runs.iter().any(|run| run.record.at > since && run.touches(space, read))
     }
 }
 

@@ -49,6 +49,12 @@ impl LateCommits {
         self.0.is_empty()
     }
 
+    /// Returns whether a snapshot at `at` may have seen a late commit's write to what `read` covers.
+    pub(super) fn may_show(&self, space: SpaceId, read: Read<'_>, at: Timestamp) -> bool {
+        self.undecided_at(at)
+            .any(|late| late.committed.is_some_and(|committed| committed <= at) && late.writes.touches(space, read))
+    }
+
     /// Iterates over the commits that were prepared and not yet logged at `at`.
     fn undecided_at(&self, at: Timestamp) -> impl Iterator<Item = &LateCommit> {
         let later = self.0.range(self.0.partition_point(|one| one.writes.record.at <= at)..);

@@ -128,7 +128,7 @@ impl CommittedStore {
         };
         let merge = Merge::new(direction, own, overlay, engine);
         let pulled = Pulled::default();
-        Ok(TxnCursor { merge, state, engine: registered, space, at, range, direction, tracking, pulled })
+        Ok(TxnCursor { merge, state, engine: registered, space, at, range, direction, tracking, columns: None, pulled })
     }
 
     /// See [`DeletedPrefixes::skip`].

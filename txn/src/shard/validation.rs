@@ -3,6 +3,7 @@
 use cairn_base::{SpaceId, Timestamp, fault};
 
 use super::Shard;
+use super::late::LateCommits;
 use super::store::CommittedStore;
 use crate::column_read_set::ColumnReadSet;
 use crate::error::{Conflict, TxnError};
@@ -10,17 +11,21 @@ use crate::readset::{Read, Remembered};
 use crate::txn::State;
 use crate::validate::Validator;
 
+/// A range with more concurrently written rows conflicts without a comparison of their columns.
+const COMPARED_ROWS_MAX: usize = 16;
+
 /// Validates reads against the commits up to the newest one.
 pub(super) struct Validation<'a> {
     validator: &'a dyn Validator,
     store: &'a CommittedStore,
+    late: &'a LateCommits,
     /// The timestamp of the newest commit.
     newest: Timestamp,
 }
 
 impl Shard {
     pub(super) fn validation(&self) -> Validation<'_> {
-        Validation { validator: &*self.config.validator, store: &self.store, newest: self.last.at }
+        Validation { validator: &*self.config.validator, store: &self.store, late: &self.late, newest: self.last.at }
     }
 }
 
@@ -52,13 +57,31 @@ impl Validation<'_> {
 
     fn holds(&self, state: &State, Remembered { space, read, columns }: Remembered<'_>) -> Result<(), Conflict> {
         let verdict = self.validator.holds(&self.store.window, space, read, state.snapshot.at);
-        match (verdict, read, columns) {
-            (Err(Conflict::ReadWriteDependency), Read::Point(key), Some(columns))
-                if self.columns_unchanged(state, space, key, columns.as_ref()) =>
+        match (verdict, columns) {
+            (Err(Conflict::ReadWriteDependency), Some(columns))
+                if self.read_unchanged(state, space, read, columns.as_ref()) =>
             {
                 Ok(())
             }
             (verdict, ..) => verdict,
+        }
+    }
+
+    /// Returns whether the writes to what `read` covers have changed neither `columns` nor the set of rows.
+    fn read_unchanged(&self, state: &State, space: SpaceId, read: Read<'_>, columns: &dyn ColumnReadSet) -> bool {
+        let since = state.snapshot.at;
+        // The engines' rows at the snapshot lack a late commit, so they are not the rows that were read.
+        if self.late.may_show(space, read, since) {
+            return false;
+        }
+        let mut compared = 0;
+        let mut is_unchanged = |key: &[u8]| {
+            compared += 1;
+            compared <= COMPARED_ROWS_MAX && self.columns_unchanged(state, space, key, columns)
+        };
+        match read {
+            Read::Point(key) => is_unchanged(key),
+            Read::Range(range) => self.store.window.all_written(space, range, since, is_unchanged),
         }
     }
 

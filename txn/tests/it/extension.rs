@@ -236,7 +236,7 @@ impl ColumnReadSet for FirstByte {
     }
 }
 
-fn first_byte(world: &World, txn: &Txn, key: &str) -> Option<u8> {
+pub fn first_byte(world: &World, txn: &Txn, key: &str) -> Option<u8> {
     let columns: Arc<dyn ColumnReadSet> = Arc::new(FirstByte);
     let mut row = Vec::new();
     world.shard.get_seen(txn, T, key.as_bytes(), Some(&columns), &mut row).unwrap();
@@ -261,6 +261,36 @@ fn a_change_to_an_unread_column_is_not_a_conflict() {
     world.seed(T, &[("read", "1d")]);
     world.commit(txn);
     assert_eq!(world.shard.stats().serialization_failures, 0);
+}
+
+#[test]
+fn a_scan_conflicts_with_its_columns_and_with_phantoms() {
+    let columns: Arc<dyn ColumnReadSet> = Arc::new(FirstByte);
+    for (key, row, conflicts) in [
+        ("b", Some("1y"), false),
+        ("a", Some("2x"), false),
+        ("d", Some("2x"), true),
+        ("c", Some("1x"), true),
+        ("d", None, true),
+    ] {
+        let mut world = World::new();
+        world.seed(T, &[("a", "1x"), ("b", "1x"), ("d", "1x")]);
+        let mut txn = world.rw(Isolation::Serializable);
+        let mut cursor = world.shard.scan(&txn, T, KeyRange::from(b"b"), Direction::Forward).unwrap();
+        cursor.set_columns(Some(&columns));
+        while cursor.next().unwrap().is_some() {}
+        drop(cursor);
+        let mut other = world.rw(Isolation::Serializable);
+        match row {
+            Some(row) => world.put(&mut other, T, key, row),
+            None => world.delete(&mut other, T, key),
+        }
+        world.commit(other);
+        // These fill later generations of the window.
+        (0..600).for_each(|number| world.seed(T, &[(&format!("a{number}"), "1"), ("b", "1z")]));
+        world.put(&mut txn, T, "a-own", "1");
+        assert_eq!(is_serialization(world.shard.commit(txn)), conflicts, "{key} = {row:?}");
+    }
 }
 
 #[test]

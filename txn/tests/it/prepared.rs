@@ -309,3 +309,22 @@ fn a_large_commit_logs_its_decision_row_and_timestamp_in_one_record() {
     let row = [&b"decision"[..], &commit.at.0.to_be_bytes()[..], &b"shards"[..]].concat();
     assert!(logged.ends_with(&row));
 }
+
+#[test]
+fn a_column_read_from_a_late_commit_conflicts_with_its_reversal() {
+    let mut world = World::new();
+    world.seed(T, &[("k", "1")]);
+    let mut part = world.rw(Isolation::Serializable);
+    world.put(&mut part, T, "k", "2");
+    let draft = world.shard.draft_prepare(&mut part, at("part"), Vec::new()).into_timed_part(true);
+    world.shard.prepare(part, draft.encode()).unwrap();
+    world.seed(T, &[("other", "1")]);
+    let (mut txn, snapshot) = (world.rw(Isolation::Serializable), world.shard.newest());
+    Parts::read_at(&mut world.shard, &mut txn, snapshot, snapshot).unwrap();
+    Parts::commit(&mut world.shard, &at("part"), snapshot, None).unwrap();
+    txn.see_parts(true);
+    assert_eq!(crate::extension::first_byte(&world, &txn, "k"), Some(b'2'));
+    world.seed(T, &[("k", "1")]);
+    world.put(&mut txn, T, "copy", "2");
+    assert!(is_serialization(world.shard.commit(txn)));
+}
