@@ -603,7 +603,7 @@ impl Connection {
 
     fn fail(&mut self, error: &SqlError) {
         if error.state() == SqlState::SERIALIZATION_FAILURE {
-            self.session.postpone_reader_visit();
+            self.session.record_serialization_failure();
         }
         let cause = self.session.take_move_error().filter(|_| error.state() == SqlState::IN_FAILED_SQL_TRANSACTION);
         let error = cause.as_ref().unwrap_or(error);

@@ -12,11 +12,13 @@
 //! then moves the socket and a [`MovingSession`], and the next core processes the message again.
 //!
 //! `departure` decides when a session leaves the catalog shard. `statements` runs it on a [`ShardCoordinator`].
-//! `reader_policy` and `reader` do the same for a [`ReaderCore`].
+//! `reader_policy` and `reader` do the same for a [`ReaderCore`]. `contention` helps a session that stays on the
+//! primary core because of its conflicts.
 //! `moving` and `objects` pack and unpack it. `instances` and `object_sources` add what a move between the instance
 //! that has accepted the session and the catalog leader needs.
 
 mod compat;
+mod contention;
 mod coordinator;
 pub(crate) mod departure;
 mod instances;
@@ -54,6 +56,7 @@ pub(crate) struct Movement {
     policy: departure::DeparturePolicy,
     /// Used on the primary core.
     readers: reader_policy::ReaderPolicy,
+    contention: contention::Contention,
     /// The number of the reader core on which this copy runs.
     reader_core: Option<usize>,
     progress: statements::Progress,

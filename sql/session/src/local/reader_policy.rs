@@ -6,14 +6,16 @@
 
 use cairn_sql_exec::audit::is_audited;
 use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::core::reader::is_for_readers;
 use cairn_sql_exec::execute::statements::ResultOptions;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::transaction::on_reader::ReaderVisit;
 use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_txn::LogIndex;
 
+use crate::local::contention::Step;
 use crate::local::objects;
-use crate::local::reader::{Admission, classify};
+use crate::local::reader::{Admission, classify, is_control};
 use crate::pooled;
 use crate::session::Session;
 use crate::state::SessionStateExt;
@@ -46,7 +48,8 @@ impl ReaderPolicy {
 #[inline]
 pub(crate) fn record_statement(backend: &mut Backend, prepared: &Prepared, options: ResultOptions<'_>) {
     let admission = classify(backend, prepared, options);
-    let policy = &mut backend.session_state.get_mut().movement.readers;
+    let movement = &mut backend.session_state.get_mut().movement;
+    let policy = &mut movement.readers;
     match admission {
         Admission::Refused => (backend.consecutive_reads, policy.observed) = (0, None),
         Admission::Read => {
@@ -59,6 +62,14 @@ pub(crate) fn record_statement(backend: &mut Backend, prepared: &Prepared, optio
                 *observed = active.txn.newest_read().max(*observed);
             }
         }
+    }
+    if movement.contention.has_failures() {
+        let step = match is_for_readers(backend, prepared) {
+            true => Step::Query,
+            false if is_control(backend, prepared) => Step::Control,
+            false => Step::Other,
+        };
+        backend.session_state.get_mut().movement.contention.begin_statement(step, &backend.core, &mut backend.state);
     }
 }
 
@@ -116,6 +127,12 @@ impl Session {
     pub fn begin_reader_visit(&mut self) {
         let visit = ReaderVisit::begin(&mut self.backend);
         self.movement().readers.visit = Some(visit);
+    }
+
+    /// Records that a statement or a commit has failed with 40001.
+    pub fn record_serialization_failure(&mut self) {
+        self.movement().contention.record_failure();
+        self.postpone_reader_visit();
     }
 
     /// Keeps the session on the primary core until it has run a longer series of reads.

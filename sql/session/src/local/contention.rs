@@ -1,0 +1,66 @@
+//! Fewer serialization failures for a session that has many.
+//!
+//! Validation rejects a read that misses any commit after the snapshot, even one that preceded the read. While such a
+//! session's block has only read, its snapshot therefore advances before each query, if its earlier reads are still
+//! valid. The result is that of a transaction that began later. Other sessions keep PostgreSQL's fixed snapshot.
+
+use cairn_sql_exec::core::Core;
+use cairn_sql_exec::transaction::state::TransactionState;
+use cairn_txn::Parts;
+
+/// The number of statements after which one failure is forgotten.
+const FAILURE_STATEMENTS: u32 = 1_000;
+/// A session is contended while it has more failures than this.
+const TOLERATED_FAILURES: u32 = 5;
+/// Each renewal validates all earlier reads, so a larger transaction keeps its snapshot.
+const READS_MAX: usize = 256;
+
+/// The recent serialization failures of a session.
+#[derive(Default)]
+pub(super) struct Contention {
+    /// The number of statements after which all failures are forgotten.
+    remaining: u32,
+    /// Whether the block has run only plain queries. Any other statement may have exported or imported the snapshot.
+    has_only_read: bool,
+}
+
+impl Contention {
+    pub(super) fn record_failure(&mut self) {
+        self.remaining = (self.remaining + FAILURE_STATEMENTS).min(2 * TOLERATED_FAILURES * FAILURE_STATEMENTS);
+    }
+
+    #[inline]
+    pub(super) fn has_failures(&self) -> bool {
+        self.remaining > 0
+    }
+
+    /// Counts a statement that is about to run, and advances the snapshot for it if that helps.
+    pub(super) fn begin_statement(&mut self, step: Step, core: &Core, state: &mut TransactionState) {
+        self.remaining = self.remaining.saturating_sub(1);
+        let is_contended = self.remaining > TOLERATED_FAILURES * FAILURE_STATEMENTS;
+        self.has_only_read =
+            is_contended && step != Step::Other && (self.has_only_read || matches!(state, TransactionState::Idle));
+        if self.has_only_read
+            && step == Step::Query
+            && !core.has_remote_tiers()
+            && let Some(active) = state.active().filter(|active| active.txn.may_renew_snapshot(READS_MAX))
+        {
+            core.with_shard(|shard| {
+                // A snapshot that passes a prepared transaction could fail a block that never writes.
+                if !Parts::exist(shard) {
+                    shard.renew_snapshot(&mut active.txn);
+                }
+            });
+        }
+    }
+}
+
+/// The role of a statement in its transaction.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Step {
+    /// It begins or ends the transaction, or sets its modes.
+    Control,
+    /// It only reads tables.
+    Query,
+    Other,
+}
