@@ -100,6 +100,7 @@ impl Vinyl {
             versions,
             memory_bytes: self.store.number(CUR_SIZE_ALL_MEM_TABLES)
                 + self.store.number(ESTIMATE_TABLE_READERS_MEM)
+                + self.store.rows.bytes()
                 + self.store.number(rocksdb::properties::BLOCK_CACHE_USAGE),
             disk_bytes: self.store.number(LIVE_SST_FILES_SIZE),
         }

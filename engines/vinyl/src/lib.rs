@@ -32,7 +32,7 @@
 //! per unflushed batch. A space's share is proportional to its files. Below a thousand rows they are counted exactly,
 //! because a planner that mistakes a small table for an empty one chooses a bad join order.
 //!
-//! **Limits.** There are no per-table settings (`WITH (...)` is rejected), no ingestion of sorted files, no row cache
+//! **Limits.** There are no per-table settings (`WITH (...)` is rejected), no ingestion of sorted files
 //! and no separate storage for large values. Garbage below a fifth of the data is not compacted away.
 //!
 //! Reading order: `keys`, `catalog`, `store`, `reads`, `cursor`, `engine`, then `collector` with `policy` and
@@ -59,6 +59,7 @@ mod garbage;
 mod keys;
 mod policy;
 mod reads;
+mod row_cache;
 mod store;
 mod tuning;
 

@@ -6,6 +6,7 @@ use cairn_engine_api::{EngineError, SpaceId, Timestamp};
 use rocksdb::{ReadOptions, ReadTier};
 
 use crate::error::{library, resident};
+use crate::row_cache::Lookup;
 use crate::store::Store;
 
 /// The storage tiers that a read may access.
@@ -67,24 +68,23 @@ pub(crate) fn get(
     out: &mut Vec<u8>,
 ) -> Result<bool, EngineError> {
     let number = store.catalog().find(space)?;
-    let found = KIT.with_borrow_mut(|Kit { stored, memory, disk, uncached }| {
+    KIT.with_borrow_mut(|Kit { stored, memory, disk, uncached }| {
         number.store(key, stored);
+        let Lookup::Miss(vacancy) = store.rows.get(stored, at, out) else { return Ok(true) };
         let options = match depth {
             Depth::Memory => memory,
             Depth::Disk => disk,
             Depth::Uncached => uncached,
         };
         options.set_timestamp(store.readable(at).0.to_le_bytes());
-        store.db.get_pinned_opt(&stored, options)
-    });
-    match found {
-        Ok(Some(value)) => {
-            out.extend_from_slice(&value);
-            Ok(true)
+        let found = store.db.get_pinned_opt(stored.as_slice(), options);
+        let Some(row) = found.map_err(|error| depth.explain("read a row from vinyl", error))? else { return Ok(false) };
+        if let Some(vacancy) = vacancy.filter(|_| depth != Depth::Uncached) {
+            store.rows.fill(vacancy, stored, &row);
         }
-        Ok(None) => Ok(false),
-        Err(error) => Err(depth.explain("read a row from vinyl", error)),
-    }
+        out.extend_from_slice(&row);
+        Ok(true)
+    })
 }
 
 /// The number of keys of one `MultiGet`, which returns copies of all their rows. RocksDB's own batches have this size.

@@ -17,6 +17,7 @@ use crate::error::library;
 use crate::fronts::Fronts;
 use crate::full::Full;
 use crate::keys::{APPLIED, CATALOG, NEWEST, OWN};
+use crate::row_cache::{self, RowCache};
 use crate::{format, tuning};
 
 /// The number of metadata records: one for the last applied batch and one for the catalog.
@@ -36,6 +37,7 @@ pub(crate) struct Store {
     persisted: Mutex<Persisted>,
     full: Full,
     pub(crate) fronts: Fronts,
+    pub(crate) rows: RowCache,
     /// RocksDB's watermark, and the timestamp of the last batch, when the database was opened.
     opened: (Timestamp, Timestamp),
 }
@@ -74,6 +76,7 @@ impl Store {
             persisted: Mutex::new(applied),
             full: Full::default(),
             fronts: Fronts::new(applied.at),
+            rows: RowCache::new(row_cache::share_of(config.block_cache_bytes), applied.at),
             opened: (Timestamp::ZERO, applied.at),
         };
         let watermark = store.watermark()?;
@@ -202,10 +205,12 @@ impl Writing<'_> {
     }
 
     pub(crate) fn put(&mut self, stored: &[u8], at: Timestamp, value: &[u8]) {
+        self.store.rows.invalidate(stored, at);
         self.batch.put_cf_with_ts(self.store.family(), stored, at.0.to_le_bytes(), value);
     }
 
     pub(crate) fn delete(&mut self, stored: &[u8], at: Timestamp) {
+        self.store.rows.invalidate(stored, at);
         self.batch.delete_cf_with_ts(self.store.family(), stored, at.0.to_le_bytes());
     }
 
@@ -221,6 +226,7 @@ impl Writing<'_> {
         options.disable_wal(true);
         let written = self.store.db.write_opt(self.batch, &options);
         written.map_err(|error| self.store.failed(&format!("write batch {} to vinyl", applied.index.0), error))?;
+        self.store.rows.complete_write();
         *self.applied = applied;
         if let Some(changed) = self.catalog {
             *self.store.catalog.write().unwrap_or_else(PoisonError::into_inner) = changed;

@@ -6,6 +6,7 @@ use rocksdb::{BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, 
 
 use crate::config::{Compression, VinylConfig};
 use crate::erase::{EraseFactory, Erased};
+use crate::row_cache;
 
 /// Options that can be set only by name. The comparator orders by key, then newest first. Closing does not flush: a
 /// clean shutdown checkpoints first, so it exercises the same recovery path as a crash. Blocks of files that a
@@ -54,7 +55,8 @@ fn tune(config: &VinylConfig, options: &mut Options) {
 /// Returns the options for blocks, indexes and filters.
 fn table(config: &VinylConfig) -> BlockBasedOptions {
     let mut table = BlockBasedOptions::default();
-    table.set_block_cache(&Cache::new_lru_cache(config.block_cache_bytes));
+    let cache_bytes = config.block_cache_bytes - row_cache::share_of(config.block_cache_bytes);
+    table.set_block_cache(&Cache::new_lru_cache(cache_bytes));
     table.set_block_size(config.block_bytes);
     table.set_bloom_filter(config.bloom_bits, false);
     table.set_whole_key_filtering(true);
