@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `tps` | transactions per second |
 //! | `server CPU us` | CPU time of the server's processes per transaction |
+//! | `retries` | failed attempts per committed transaction |
 
 use std::path::Path;
 
@@ -82,6 +83,8 @@ fn sample(subject: &Subject, options: &Options, script: &str, run: &mut Run) -> 
     let case = [("script".to_owned(), script.to_owned())];
     run.add(&case, &subject.name, &Metric::higher("tps"), rate);
     run.add(&case, &subject.name, &Metric::lower("server CPU us"), micros / count);
+    let (retries, _) = counter(&report, "ignored errors:").ok_or_else(|| BenchError::parse("the retries", &report))?;
+    run.add(&case, &subject.name, &Metric::lower("retries"), retries / count);
     Ok(())
 }
 
@@ -95,7 +98,12 @@ fn sysbench(subject: &Subject, options: &Options, arguments: &[&str]) -> Result<
 
 /// Returns the number of transactions in sysbench's report, and their rate.
 fn transactions(report: &str) -> Option<(f64, f64)> {
-    let line = report.lines().find_map(|line| line.trim_start().strip_prefix("transactions:"))?;
+    counter(report, "transactions:")
+}
+
+/// Returns the count and the rate on the report's line with this label.
+fn counter(report: &str, label: &str) -> Option<(f64, f64)> {
+    let line = report.lines().find_map(|line| line.trim_start().strip_prefix(label))?;
     let (count, rate) = line.split_once('(')?;
     Some((count.trim().parse().ok()?, rate.split(' ').next()?.parse().ok()?))
 }

@@ -55,14 +55,26 @@ enum Workload {
     Reads,
     /// UPDATE by primary key.
     Updates,
+    /// Transaction blocks of three SELECTs by primary key.
+    Blocks,
+}
+
+impl Workload {
+    /// Returns the name and the statements of one transaction.
+    fn transaction(self) -> (&'static str, &'static [&'static str]) {
+        const READ: &str = "SELECT abalance FROM pgbench_accounts WHERE aid = :aid";
+        match self {
+            Self::Reads => ("reads", &[READ]),
+            Self::Updates => ("updates", &["UPDATE pgbench_accounts SET abalance = abalance + 1 WHERE aid = :aid"]),
+            Self::Blocks => ("blocks", &["BEGIN", READ, READ, READ, "COMMIT"]),
+        }
+    }
 }
 
 pub(super) fn measure(options: &Options, directory: &Path) -> Result<(), BenchError> {
-    let (name, statement) = match options.workload {
-        Workload::Reads => ("reads", "SELECT abalance FROM pgbench_accounts WHERE aid = :aid"),
-        Workload::Updates => ("updates", "UPDATE pgbench_accounts SET abalance = abalance + 1 WHERE aid = :aid"),
-    };
-    let script = write_script(directory, &format!("\\set aid random(1, {})\n{statement}", SCALE * 100_000))?;
+    let (name, statements) = options.workload.transaction();
+    let with_key = |statement: &&str| format!("\\set aid random(1, {})\n{statement}", SCALE * 100_000);
+    let script = write_script(directory, &statements.iter().map(with_key).collect::<Vec<_>>().join(";\n"))?;
     let (one_core, two_cores) = (start(options, "1", directory)?, start(options, "2", directory)?);
     let mut rounds = Vec::new();
     for _ in 0..options.rounds {
@@ -99,9 +111,9 @@ fn start(options: &Options, cores: &str, directory: &Path) -> Result<Cairn, Benc
     Ok(server)
 }
 
-/// Runs one sample and returns the statements per CPU second of the server's busiest thread.
+/// Runs one sample and returns the transactions per CPU second of the server's busiest thread.
 fn capacity(options: &Options, server: &Cairn, script: &Path) -> Result<f64, BenchError> {
-    let per_client = STATEMENTS / options.clients;
+    let per_client = STATEMENTS / options.workload.transaction().1.len() as u32 / options.clients;
     let mut command = pgbench(server);
     command.args(["-M", "prepared", "-c", &options.clients.to_string(), "-j", &options.threads.to_string()]);
     command.args(["-t", &per_client.to_string(), "-f"]).arg(script);
