@@ -25,11 +25,9 @@ create index on ts_value (v);
 select id, v from ts_value order by v, id;
 select id, q from ts_value order by q, id;
 select count(distinct v), count(distinct q) from ts_value;
--- in one place
 select min(id), count(*) from ts_value group by q order by 1;
 select id from ts_value where v = 'a' or v > 'a:1' order by id;
 select id from ts_value where q in ('a:A', 'b | a', 'a | b') order by id;
--- in one place
 select a.id, b.id from ts_value a join ts_value b on a.q = b.q and a.id < b.id;
 select a.id, string_agg(b.id::text, ',' order by b.id) from ts_value a join ts_value b on a.v @@ b.q group by 1 order by 1;
 -- Vector functions

@@ -153,6 +153,7 @@ fn encode(value: &Datum, ty: TypeId, out: &mut Vec<u8>) -> Result<(), SqlError> 
     match value {
         Datum::Array(array) => encode_array(array, out),
         Datum::Record(record) => encode_elements(record.typed(), out),
+        Datum::Packed(TypeId::TSQUERY, bytes) => cairn_sql_types::text_search::tsquery_sort_key(bytes, out),
         Datum::Text(text) if ty == TypeId::JSONB => cairn_sql_types::io::json::sort_key(text, out),
         value => cairn_sql_types::key::encode_key(value, scalar(value, ty), KeyOrder::ASC, &mut KeyWriter::new(out)),
     }

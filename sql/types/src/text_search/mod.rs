@@ -25,6 +25,9 @@ pub(crate) mod scanner;
 pub(crate) mod vector;
 pub(crate) mod vector_io;
 
+#[doc(hidden)]
+pub use self::query::tsquery_sort_key;
+
 use crate::error::SqlError;
 
 /// The OID of `tsvector_update_trigger`.

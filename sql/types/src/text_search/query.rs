@@ -169,6 +169,23 @@ impl<'a> Node<'a> {
         })
     }
 
+    /// Appends bytes that sort as [`Self::compare`] does.
+    fn append_sort_key(&self, out: &mut Vec<u8>) {
+        out.push(!self.code());
+        match self {
+            Node::Operand(operand) => {
+                out.extend((operand.checksum() ^ i32::MAX).to_be_bytes());
+                out.extend(operand.text.bytes().chain([0]));
+            }
+            Node::Not(operand, _) => operand.append_sort_key(out),
+            Node::Binary(operator, operands, _) => {
+                operands[1].append_sort_key(out);
+                operands[0].append_sort_key(out);
+                out.extend((!operator.distance()).to_be_bytes());
+            }
+        }
+    }
+
     /// Returns the part of the query that an index can search for, or `None` if there is none.
     pub(crate) fn without_negations(self) -> Option<Self> {
         match self {
@@ -239,6 +256,15 @@ pub(crate) struct Query<'a>(pub(crate) Option<Node<'a>>);
 /// Compares two stored queries.
 pub(crate) fn compare_stored(a: &[u8], b: &[u8]) -> Ordering {
     Query::from_bytes(a).zip(Query::from_bytes(b)).map_or_else(|| a.cmp(b), |(a, b)| a.compare(&b))
+}
+
+/// Appends bytes that sort and compare as a stored `tsquery` does. No key is a prefix of another.
+pub fn tsquery_sort_key(bytes: &[u8], out: &mut Vec<u8>) -> Result<(), SqlError> {
+    let query = Query::from_bytes(bytes).ok_or_else(|| SqlError::internal("invalid stored tsquery"))?;
+    let text_bytes = query.operands().map(|own| own.text.len() + 1).sum();
+    out.extend([query.node_count(), text_bytes].into_iter().flat_map(|size| (size as u32).to_be_bytes()));
+    query.0.iter().for_each(|root| root.append_sort_key(out));
+    Ok(())
 }
 
 /// Hashes a stored query consistently with [`compare_stored`].
