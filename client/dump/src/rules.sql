@@ -198,10 +198,11 @@ SELECT c.name, CASE WHEN c.relkind IN ('r', 'p') THEN concat('CREATE ',
         CASE c.relpersistence WHEN 'u' THEN 'UNLOGGED ' END, 'TABLE ', c.name, E' (\n', concat_ws(E',\n', a.columns,
             '    CONSTRAINT ' || quote_ident(k.conname) || ' ' || pg_get_constraintdef(k.oid)), E'\n)',
         CASE c.relkind WHEN 'p' THEN ' PARTITION BY ' || pg_get_partkeydef(c.oid) END,
-        ' USING ' || nullif(m.amname, 'heap'), ' WITH (' || o.options || ')') END AS statement,
+        ' USING ' || nullif(m.amname, 'heap'), ' ' || l.label, ' WITH (' || o.options || ')') END AS statement,
     'TABLE ' || c.name AS target, c.relowner AS owner, obj_description(c.oid, 'pg_class') AS comment,
     array_to_string(c.relacl, E'\n') AS acl, array_to_string(acldefault('r', c.relowner), E'\n') AS granted
 FROM RELATIONS c LEFT JOIN pg_am m ON m.oid = c.relam LEFT JOIN OPTIONS o ON o.oid = c.oid
+    LEFT JOIN pg_seclabel l ON l.objoid = c.oid AND l.provider = 'cairn'
     LEFT JOIN pg_constraint k ON k.conrelid = c.oid AND k.contype = 'p'
     LEFT JOIN (SELECT a.attrelid, string_agg(concat('    ', quote_ident(a.attname), ' ',
             format_type(a.atttypid, a.atttypmod), CASE WHEN a.attcollation <> y.typcollation THEN ' COLLATE '

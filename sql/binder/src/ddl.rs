@@ -588,6 +588,14 @@ pub struct SetTier {
     pub spread: Option<BucketPlacement>,
 }
 
+impl SetTier {
+    /// Returns whether the move runs entirely in the statement's transaction, as a dump of a partitioned table requires.
+    #[doc(hidden)]
+    pub fn is_transactional(&self) -> bool {
+        self.table.is_partitioned() && self.table.clusters.is_empty() && self.table.copies.is_empty()
+    }
+}
+
 /// One action of ALTER TABLE.
 #[derive(Clone, Debug)]
 pub enum AlterTable {
@@ -786,7 +794,7 @@ impl Ddl {
             {
                 Some("ALTER TABLE ... DETACH CONCURRENTLY")
             }
-            Ddl::SetTier(_) => Some("ALTER TABLE SET TIER"),
+            Ddl::SetTier(new) if !new.is_transactional() => Some("ALTER TABLE SET TIER"),
             _ => None,
         }
     }

@@ -21,6 +21,7 @@ mod indexes;
 mod information;
 #[doc(hidden)]
 pub mod keys;
+mod labels;
 pub mod monitoring;
 mod objects;
 mod partitions;
@@ -149,7 +150,7 @@ static RELATIONS: &[SystemRelation] = &[
     relation(c::PG_RANGE, ranges::rows),
     relation(c::PG_REWRITE, dependencies::rules),
     session_dependent(c::PG_ROLES, roles::roles),
-    relation(c::PG_SECLABEL, publications::labels),
+    session_dependent(c::PG_SECLABEL, labels::rows),
     relation(c::PG_SEQUENCE, objects::sequences),
     session_dependent(c::PG_SEQUENCES, objects::sequence_view),
     with_rows(c::PG_SETTINGS, SystemRows::Session),
@@ -185,7 +186,7 @@ static RELATIONS: &[SystemRelation] = &[
 static OTHER_RELATIONS: &[SystemRelation] = &[
     relation(c::CAIRN_PUBLICATION, publications::options),
     relation(c::PG_PUBLICATION_TABLES, publications::view),
-    relation(c::PG_SECLABELS, publications::label_view),
+    session_dependent(c::PG_SECLABELS, labels::view),
     with_rows(c::PG_REPLICATION_SLOTS, SystemRows::Session),
     with_rows(c::PG_STAT_REPLICATION_SLOTS, SystemRows::Session),
     relation(c::PG_AMOP, fixed::family_operators),

@@ -1,12 +1,11 @@
 //! pg_publication and its related relations.
 
-use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{Datum, SqlError, TypeId};
 
 use super::columns as c;
 use super::row::{Row, array};
 use crate::comment::class;
-use crate::publication::{Action, Publication, PublishedTable, Publishing};
+use crate::publication::{Action, PublishedTable, Publishing};
 use crate::{Catalog, Oid};
 
 /// pg_publication
@@ -30,29 +29,6 @@ pub(super) fn rows(catalog: &Catalog) -> Vec<Vec<Datum>> {
 /// cairn_publication
 pub(super) fn options(catalog: &Catalog) -> Vec<Vec<Datum>> {
     catalog.publications().iter().map(|own| vec![Datum::text(own.name.as_str()), Datum::Bool(own.ddl)]).collect()
-}
-
-/// pg_seclabel. It shows the option `ddl` as a label, because `pg_dump` omits the options that PostgreSQL lacks.
-pub(super) fn labels(catalog: &Catalog) -> Vec<Vec<Datum>> {
-    catalog.publications().iter().filter(|own| own.ddl).map(|own| label(Row::of(&c::PG_SECLABEL), own)).collect()
-}
-
-/// pg_seclabels
-pub(super) fn label_view(catalog: &Catalog) -> Vec<Vec<Datum>> {
-    let rows = catalog.publications().iter().filter(|own| own.ddl).map(|own| {
-        let row = Row::of(&c::PG_SECLABELS).set("objtype", "publication").set("objnamespace", Datum::Null);
-        label(row.set("objname", Datum::text(quote_ident(&own.name))), own)
-    });
-    rows.collect()
-}
-
-fn label(row: Row, publication: &Publication) -> Vec<Datum> {
-    row.set("objoid", Oid(publication.oid))
-        .set("classoid", class::PUBLICATION)
-        .set("objsubid", Datum::Int4(0))
-        .set("provider", "cairn")
-        .set("label", "ddl")
-        .done()
 }
 
 /// pg_publication_namespace

@@ -93,8 +93,8 @@ fn name(table: &Table, audience: Audience) -> String {
     }
 }
 
-/// Formats the storage clauses of a table that its engine and primary key do not imply.
-fn clauses(table: &Table) -> String {
+/// Formats the DISTRIBUTED and IN TIER clauses, each after a space.
+pub(super) fn placement_clauses(table: &Table) -> String {
     let mut text = String::new();
     match &table.distribution {
         Distribution::By(columns)
@@ -108,6 +108,12 @@ fn clauses(table: &Table) -> String {
     if let Some(tier) = &table.tier {
         text.push_str(&format!(" IN TIER {}", quote_ident(tier)));
     }
+    text
+}
+
+/// Formats the storage clauses of a table that its engine and primary key do not imply.
+fn clauses(table: &Table) -> String {
+    let mut text = placement_clauses(table);
     let own = own_options(table).map(|(name, value)| format!("{name} = '{}'", value.replace('\'', "''")));
     let own: Vec<String> = own.collect();
     if !own.is_empty() {
@@ -123,7 +129,8 @@ fn own_options(table: &Table) -> impl Iterator<Item = &(String, String)> {
 
 /// Returns whether a storage parameter belongs to Cairn or to the table's engine.
 pub(crate) fn is_own(table: &Table, option: &str) -> bool {
-    option == crate::expiry::EXPIRES || option.strip_prefix(&*table.engine).is_some_and(|rest| rest.starts_with('.'))
+    [crate::expiry::EXPIRES, crate::bucket_hash::DISTRIBUTION_HASH].contains(&option)
+        || option.strip_prefix(&*table.engine).is_some_and(|rest| rest.starts_with('.'))
 }
 
 /// pg_am: PostgreSQL's index methods, and the engines.

@@ -164,7 +164,7 @@ pub(crate) async fn wait_for_table_move(
             .table(new.table.oid)
             .is_some_and(|table| table.tier.as_deref() == Some(&new.tier) && !table.clusters.iter().all(is_inside))
     };
-    if !is_outside(backend) {
+    if new.is_transactional() || !is_outside(backend) {
         return Ok(());
     }
     control::commit_transaction(backend, client).await?;

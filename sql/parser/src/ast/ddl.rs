@@ -520,6 +520,7 @@ pub enum AlterAction {
     /// SET ACCESS METHOD, SET USING
     SetEngine(Name),
     SetTier {
+        /// An empty name means the tier of the primary replica set.
         tier: Name,
         distribution: Option<Distribution>,
     },

@@ -1,5 +1,7 @@
 //! ALTER of tables, views, indexes, sequences and schemas.
 
+use cairn_sql_types::{SqlError, SqlState};
+
 use super::collation::alter_collation;
 use super::create_table::{column_definition, distribution_clause, storage_options, table_constraint};
 use super::ddl::{drop_behavior, unsupported_object};
@@ -221,6 +223,26 @@ fn alter_set(p: &mut Parser<'_>) -> Parsed<AlterAction> {
         }
         _ => Err(p.unexpected()),
     }
+}
+
+/// The rest of `SECURITY LABEL FOR cairn ON TABLE name IS '[DISTRIBUTED ...] [IN TIER name]'`, which is how `pg_dump`
+/// writes SET TIER.
+pub(super) fn placement_label(p: &mut Parser<'_>) -> Parsed<Ddl> {
+    let name = p.object_name()?;
+    p.expect_word("is")?;
+    let pos = p.pos();
+    let label = super::role::string_constant(p)?;
+    let parse = || {
+        let p = &mut Parser::new(&label).ok().filter(|p| !p.at_end())?;
+        let distribution = if p.eat_word("distributed") { Some(distribution_clause(p).ok()?) } else { None };
+        let text = if p.eat_words(&["in", "tier"]) { p.label().ok()?.text } else { "".into() };
+        p.at_end().then_some(AlterAction::SetTier { tier: Name { text, pos }, distribution })
+    };
+    let action = parse().ok_or_else(|| {
+        SqlError::new(SqlState::INVALID_NAME, format!("invalid security label for table \"{}\"", name.last()))
+            .hint("Use the DISTRIBUTED and IN TIER clauses of CREATE TABLE.")
+    })?;
+    Ok(Ddl::AlterTable { kind: ObjectKind::Table, name, if_exists: false, actions: vec![action] })
 }
 
 fn replica_identity(p: &mut Parser<'_>) -> Parsed<AlterAction> {

@@ -51,7 +51,11 @@ pub(super) fn alter_publication(p: &mut Parser<'_>) -> Parsed<Ddl> {
 pub(super) fn security_label(p: &mut Parser<'_>) -> Parsed<Ddl> {
     let pos = p.pos();
     p.expect_words(&["security", "label"])?;
-    if !(p.eat_word("for") && &*p.name()?.text == "cairn" && p.eat_words(&["on", "publication"])) {
+    let is_own = p.eat_word("for") && &*p.name()?.text == "cairn";
+    if is_own && p.eat_words(&["on", "table"]) {
+        return super::alter::placement_label(p);
+    }
+    if !(is_own && p.eat_words(&["on", "publication"])) {
         return p.unsupported("SECURITY LABEL", pos);
     }
     let name = p.name()?;

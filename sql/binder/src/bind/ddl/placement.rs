@@ -163,7 +163,7 @@ pub(super) fn set_tier(
     if table.partition_of().is_some() {
         return Err(placed_partition(&table.name));
     }
-    let known = resolve_tier(binder, tier)?;
+    let known = if tier.text.is_empty() { String::from(&*binder.settings.tier) } else { resolve_tier(binder, tier)? };
     for (_, column) in table.live_columns().filter(|_| is_remote_tier(binder, &known)) {
         check_remote_column_type(binder, &column.name, column.declared().id)?;
     }
