@@ -10,6 +10,8 @@ mod deparse;
 mod init_plans;
 #[doc(hidden)]
 pub mod interleaved;
+#[doc(hidden)]
+pub mod returned_keys;
 mod secured;
 mod sequences;
 mod shippable;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_base::key::{KeyOrder, KeyWriter};
-use cairn_sql_binder::remote::{ColumnId, RemoteDeparser, TableReference, TableRows};
+use cairn_sql_binder::remote::{ColumnId, RemoteDeparser, TableReference, TableRows, returned_keys};
 use cairn_sql_binder::tree::{Expr, ROW_ID_COLUMN, RelId, Statement};
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_commands::internal;
@@ -81,6 +81,7 @@ pub(crate) async fn fetch_remote_tables(
     let is_remote = |mention: &TableReference| !mention.table.clusters.is_empty() || backend.core.is_coordinator();
     let (mut left, mut local): (Vec<TableReference>, Vec<TableReference>) =
         statement.table_references().into_iter().partition(is_remote);
+    returned_keys::add_equalities(statement, &mut left);
     if statement.changes_settings() {
         // The rows are fetched before the statement runs, and so under the earlier settings.
         left.iter_mut().chain(&mut local).for_each(|mention| mention.conditions.retain(|own| !own.may_drift()));
@@ -271,9 +272,13 @@ fn columns_to_fetch(table: &Table, read: &BTreeSet<usize>) -> Vec<usize> {
     live.chain(IDENTITY_COLUMNS).chain([ROW_ID_COLUMN]).filter(|column| read.contains(column)).collect()
 }
 
-/// Returns the distinct non-null values, if there are at most [`VALUES_MAX`].
+/// Returns the distinct non-null values, if there are at most [`VALUES_MAX`]. Arrays of a scalar `ty` supply their elements.
 fn distinct_join_keys<'a>(values: impl Iterator<Item = &'a Datum>, ty: TypeId) -> Result<Option<Vec<Datum>>, SqlError> {
     let mut known: BTreeMap<Vec<u8>, Datum> = BTreeMap::new();
+    let values = values.flat_map(|value| match value {
+        Datum::Array(array) if ty.element().is_none() => &array.elements[..],
+        _ => std::slice::from_ref(value),
+    });
     for value in values.filter(|value| !value.is_null()) {
         let mut key = Vec::new();
         encode_key(value, ty, KeyOrder::ASC, &mut KeyWriter::new(&mut key))?;
