@@ -3,7 +3,7 @@
 //! The leader connects to the instances, because it knows all their addresses. An instance of an earlier release does
 //! not accept the link. Once all have, the leader stores the catalog row that lets every instance coordinate.
 
-use std::cell::{Cell, OnceCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
@@ -51,6 +51,8 @@ pub(crate) struct CatalogLease {
     holder: OnceCell<(String, Rc<LeaseHolder>)>,
     /// This instance knows that every instance coordinates.
     is_enabled: Cell<bool>,
+    /// [`Hello::enforces_constraints`] of each member of this replica set that has connected.
+    pub(crate) enforces_constraints: RefCell<BTreeMap<u64, bool>>,
 }
 
 impl CatalogLease {
@@ -150,6 +152,12 @@ fn instances(replica: &Replica, core: &Core) -> Vec<Instance> {
     all
 }
 
+fn outdated_member(replica: &Replica) -> Option<String> {
+    let (group, enforces) = (replica.group(), replica.catalog_lease.enforces_constraints.borrow());
+    let found = group.members().present().find(|member| !member.arbiter && enforces.get(&member.id) == Some(&false));
+    found.map(|member| member.peer.clone())
+}
+
 #[derive(Clone, Default)]
 struct LinkState {
     is_member: Rc<Cell<bool>>,
@@ -170,6 +178,8 @@ pub(crate) fn grant(replica: &Rc<Replica>, core: &Rc<Core>, raft_lease: Lease, t
     }
     let holders: Vec<_> = instances(replica, core).iter().filter(|it| !it.is_arbiter).map(Instance::holder).collect();
     let server = core.lease_server(term, &holders).map_err(|error| Error::failed("cannot read the catalog", error))?;
+    let watched = Rc::downgrade(replica);
+    server.watch_outdated_members(Box::new(move || outdated_member(&*watched.upgrade()?)));
     let leader = Rc::new(CatalogLeader { replica: replica.clone(), core: Rc::downgrade(core), raft_lease, server });
     tokio::task::spawn_local(async move {
         tokio::select! {
@@ -229,6 +239,9 @@ impl CatalogLeader {
                     let link = self.raft_lease.clone().guard(Box::new(link));
                     if let Err(error) = self.server.serve(instance.holder(), link, state.is_member.clone()).await {
                         tracing::debug!(instance = %instance.address, %error, "a catalog lease link has ended");
+                        if error.kind() == std::io::ErrorKind::Unsupported && !std::mem::replace(&mut is_logged, true) {
+                            tracing::warn!(instance = %instance.address, %error, "upgrade an instance that gets no lease");
+                        }
                     }
                     // The instance may return with an earlier release.
                     state.is_upgraded.set(false);

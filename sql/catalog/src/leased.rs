@@ -121,3 +121,16 @@ pub fn enable(shard: &Shard, txn: &mut Txn) -> Result<(), CatalogError> {
     let row = stored::to_bytes(&BTreeMap::from([("enabled", true)]))?;
     Ok(shard.put_fresh(txn, OBJECTS, &object_key(Kind::Coordinators, Oid(0)), &row)?)
 }
+
+/// Returns whether [`enable_coordinator_constraints`] has run.
+#[doc(hidden)]
+pub fn has_coordinator_constraints(shard: &Shard, txn: &Txn) -> Result<bool, CatalogError> {
+    Ok(shard.get(txn, OBJECTS, &object_key(Kind::CoordinatorConstraints, Oid(0)), &mut Vec::new())?)
+}
+
+/// Records that remote tables may have constraints that earlier releases would skip. They reject the kind of this row.
+#[doc(hidden)]
+pub fn enable_coordinator_constraints(shard: &Shard, txn: &mut Txn) -> Result<(), CatalogError> {
+    let row = stored::to_bytes(&BTreeMap::from([("enabled", true)]))?;
+    Ok(shard.put_fresh(txn, OBJECTS, &object_key(Kind::CoordinatorConstraints, Oid(0)), &row)?)
+}

@@ -78,7 +78,7 @@ pub(crate) fn add_row(catalog: &mut Catalog, key: &[u8], row: &[u8]) -> Result<(
         // These are read by `temporary::sweep`, `prepared::restore` and `decision_log`.
         Kind::Temporary | Kind::Prepared | Kind::Decided => {}
         // These belong to no single database, and are read by `shared` and `replica_sets`.
-        Kind::ReplicaSets | Kind::Coordinators => {}
+        Kind::ReplicaSets | Kind::Coordinators | Kind::CoordinatorConstraints => {}
         Kind::Database | Kind::Defaults | Kind::Role => {}
         Kind::Routine => catalog.routines.load(stored::from_bytes(row)?),
         Kind::Publication => catalog.publications.push(Arc::new(stored::from_bytes(row)?)),

@@ -297,6 +297,7 @@ fn copy_definitions(
             Some((
                 Kind::Database
                 | Kind::Coordinators
+                | Kind::CoordinatorConstraints
                 | Kind::Defaults
                 | Kind::Role
                 | Kind::Prepared

@@ -69,6 +69,8 @@ pub(crate) enum Kind {
     Temporary = 100,
     /// Marks a cluster in which every instance coordinates. Stored only in the first database's space.
     Coordinators = 60,
+    /// Marks a cluster with constraints that earlier coordinators would skip. Stored only in the first database's space.
+    CoordinatorConstraints = 61,
     /// A user-defined collation.
     Collation = 23,
     /// All comments of one object.
@@ -91,6 +93,7 @@ impl Kind {
             Kind::Type,
             Kind::Extension,
             Kind::Coordinators,
+            Kind::CoordinatorConstraints,
             Kind::Collation,
             Kind::Comments,
             Kind::Prepared,

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use cairn_base::SpaceId;
 use cairn_sql_catalog::Catalog;
-use cairn_sql_catalog::schema::{ForeignKey, Oid, Table, TableKey};
+use cairn_sql_catalog::schema::{ForeignKey, Index, Oid, Table, TableKey};
+use cairn_sql_catalog::sharding::is_enforceable_when_sharded;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 
@@ -15,6 +16,84 @@ use crate::shape::{Entry, IndexRef, TableShape};
 use crate::write::messages::{self, ErrorContext};
 #[doc(hidden)]
 pub use crate::write::remote::{keys, request};
+
+/// An EXCLUDE or deferrable unique constraint whose conflicting rows may be on different shards.
+#[doc(hidden)]
+pub struct ConflictKey {
+    shape: Arc<TableShape>,
+    at: usize,
+}
+
+/// What a [`ConflictKey`] compares of one row.
+#[doc(hidden)]
+pub struct Probe {
+    /// The encoded values that are compared with `=`. Only rows of one group can conflict.
+    pub group: Vec<u8>,
+    /// The value of each element.
+    pub values: Vec<Datum>,
+}
+
+impl ConflictKey {
+    /// Returns all such constraints of a table with the distribution key `by`.
+    pub fn all(table: &Arc<Table>, by: &[usize], catalog: &Catalog) -> Vec<Self> {
+        if table.indexes.iter().all(|index| is_enforceable_when_sharded(index, by)) {
+            return Vec::new();
+        }
+        let shape = Arc::new(TableShape::new(table, catalog));
+        let keys = (0..shape.indexes.len()).map(|at| Self { shape: shape.clone(), at });
+        keys.filter(|key| !is_enforceable_when_sharded(key.index(), by)).collect()
+    }
+
+    /// Returns the constraint's table.
+    pub fn table(&self) -> &Arc<Table> {
+        &self.shape.table
+    }
+
+    /// Returns the constraint's index.
+    pub fn index(&self) -> &Index {
+        &self.shape.indexes[self.at].index
+    }
+
+    /// Returns whether a change of this column can change a row's probe.
+    pub fn depends_on(&self, column: usize) -> bool {
+        self.shape.indexes[self.at].depends_on(column)
+    }
+
+    /// Returns `None` if the row cannot conflict with another, because of a NULL or the constraint's predicate.
+    pub fn probe(&self, row: &[Datum], context: &EvalContext<'_>) -> Result<Option<Probe>, SqlError> {
+        let (index, row, mut group) = (&self.shape.indexes[self.at], &Source::Values(row), Vec::new());
+        let Some(has_null) = index.values(row, context, &mut group)? else { return Ok(None) };
+        if let Some(exclusion) = &index.exclusion {
+            let found = index.group_of(row, context)?.zip(exclusion.values(index, row, context)?);
+            return Ok(found.map(|(group, values)| Probe { group, values }));
+        }
+        let values = index.parts.iter().map(|part| index.value(part.column, row, context)).collect::<Result<_, _>>()?;
+        Ok((!has_null || index.index.nulls_equal).then_some(Probe { group, values }))
+    }
+
+    /// Builds the error (23P01 or 23505) for a row that conflicts with `other`. `is_build` selects the message for the
+    /// creation of the constraint.
+    pub fn violation(
+        &self,
+        [row, other]: [&[Datum]; 2],
+        is_build: bool,
+        catalog: &Catalog,
+        context: &EvalContext<'_>,
+    ) -> Result<SqlError, SqlError> {
+        let index = &self.shape.indexes[self.at];
+        let Some(exclusion) = &index.exclusion else {
+            let key = UniqueKey { shape: self.shape.clone(), which: IndexRef::Index(self.at) };
+            return Ok(if is_build {
+                key.not_unique(row, catalog, context)
+            } else {
+                key.duplicate(row, catalog, context)
+            });
+        };
+        let new = exclusion.values(index, &Source::Values(row), context)?.unwrap_or_default();
+        let old = exclusion.values(index, &Source::Values(other), context)?.unwrap_or_default();
+        Ok(index.violation(exclusion, ErrorContext { catalog, context }, self.table(), (&new, &old), is_build))
+    }
+}
 
 /// A unique key of a table, for callers that enforce it separately from the table's rows.
 pub struct UniqueKey {

@@ -87,7 +87,7 @@ impl Exclusion {
     }
 
     /// Returns the compared values of a row, or `None` if one is NULL, which conflicts with nothing.
-    fn values(
+    pub(crate) fn values(
         &self,
         index: &IndexShape,
         row: &Source<'_>,
@@ -232,7 +232,7 @@ impl IndexShape {
         Ok(())
     }
 
-    fn violation(
+    pub(crate) fn violation(
         &self,
         exclusion: &Exclusion,
         errors: ErrorContext<'_>,

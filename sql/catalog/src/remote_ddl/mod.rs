@@ -12,6 +12,7 @@
 //! coordinator. All generated names are schema-qualified.
 
 mod changes;
+mod conflict_search;
 mod dependencies;
 mod partitions;
 mod routines;
@@ -22,6 +23,8 @@ use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{Type, type_name};
 
 pub use self::changes::{Changes, InitialValue};
+#[doc(hidden)]
+pub use self::conflict_search::{ConflictSearch, element_types};
 #[doc(hidden)]
 pub use self::routines::depends_on_role;
 use crate::check_text::uses;
@@ -226,7 +229,8 @@ impl Part {
 
 /// Returns the storage parameters that apply where a table's rows are stored.
 fn engine_options(table: &Table) -> Vec<&(String, String)> {
-    table.options.iter().filter(|(name, _)| crate::system::storage::is_own(table, name)).collect()
+    let own = table.options.iter().filter(|(name, _)| crate::system::storage::is_own(table, name));
+    own.filter(|(name, _)| name != crate::bucket_hash::DISTRIBUTION_HASH).collect()
 }
 
 fn assignments(options: &[&(String, String)]) -> String {

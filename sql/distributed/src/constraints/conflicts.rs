@@ -3,6 +3,9 @@
 //! The coordinator first reserves the keys of all proposed rows in the global indexes. For DO UPDATE, a row whose key
 //! exists is sent to the replica set that stores the conflicting row, which then detects the conflict locally. For DO
 //! NOTHING, the row is skipped.
+//!
+//! If a cross-shard EXCLUDE constraint is an arbiter, rows are proposed one at a time, because each depends on which of
+//! the earlier ones were inserted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -12,10 +15,12 @@ use cairn_sql_catalog::Oid;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::failure::{Failure, serialization_failure};
 use cairn_sql_router::sharding::{RoutedRow, expand_row, set_for_key};
+use cairn_sql_short::distributed::request::Enforcement;
 use cairn_sql_short::distributed::{UniqueKey, check_rows, compute_generated};
 use cairn_sql_types::{Datum, TypeId};
 
 use crate::constraints::cross_shard;
+use crate::constraints::exclusion::Rows;
 use crate::constraints::unique_keys::{self, GlobalIndexEntry, distribution_key_of};
 use crate::state::RemoteStateExt;
 
@@ -25,8 +30,37 @@ const MAX_ATTEMPTS: usize = 10;
 /// A global unique index and a key in it.
 type GlobalIndexKey = (Oid, Vec<u8>);
 
+/// Takes the next rows of an INSERT, and returns those to send, each with its destination.
+pub(crate) async fn next_rows(
+    backend: &mut Backend,
+    insert: &Insert,
+    into: &[usize],
+    rows: &mut std::vec::IntoIter<RoutedRow>,
+    deadline: Option<Instant>,
+) -> Result<Vec<RoutedRow>, Failure> {
+    let Some(conflict) = &insert.on_conflict else { return Ok(std::mem::take(rows).collect()) };
+    // Conflicting rows may be newer than the snapshot of the statement's source.
+    backend.remote_state.get_mut().holds_snapshot = false;
+    let (table, constraints) = (&insert.table, cross_shard::cross_shard_constraints(backend));
+    let arbiters = constraints.tables.get(&table.oid).into_iter().flat_map(|own| &own.exclusions);
+    let arbiters = Vec::from_iter(arbiters.filter(|own| conflict.arbiter.is_none_or(|oid| oid == own.key.index().oid)));
+    let rows = Vec::from_iter(rows.take(if arbiters.is_empty() { usize::MAX } else { 1 }));
+    if !arbiters.is_empty() {
+        Box::pin(cross_shard::enforce(backend, Enforcement::UniqueKeys, deadline)).await?;
+        let mut proposed = Vec::from_iter(rows.iter().map(|(_, row)| expand_row(table, into, row.iter().cloned())));
+        backend.with_eval_context(|context| compute_generated(table, &mut proposed, &backend.catalog(), context))?;
+        for arbiter in arbiters {
+            if !Box::pin(arbiter.check(backend, &proposed, Rows::Proposed, deadline)).await? {
+                backend.with_eval_context(|context| check_rows(table, proposed, &backend.catalog(), context))?;
+                return Ok(Vec::new());
+            }
+        }
+    }
+    reserve_arbiter_keys(backend, insert, into, rows, deadline).await
+}
+
 /// Reserves the arbiter keys of an INSERT. Returns the rows to send, each with its destination.
-pub(crate) async fn reserve_arbiter_keys(
+async fn reserve_arbiter_keys(
     backend: &mut Backend,
     insert: &Insert,
     into: &[usize],

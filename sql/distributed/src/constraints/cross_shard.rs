@@ -30,6 +30,7 @@ use cairn_sql_types::{Datum, SqlError};
 use cairn_txn::{LockMode, Wait};
 
 use crate::constraints::capture::{self, FIELD_SEPARATOR, TABLE_SEPARATOR};
+use crate::constraints::exclusion::{CrossShardExclusion, Rows};
 use crate::constraints::foreign_keys;
 use crate::constraints::unique_keys::{self, distribution_key_of, global_index_name};
 use crate::dml::relocate::{self, MisplacedRows};
@@ -53,6 +54,7 @@ pub(crate) struct TableConstraints {
     columns: Vec<usize>,
     /// Unique keys, each with the table that stores its global index.
     pub(crate) global_indexes: Vec<(UniqueKey, Oid)>,
+    pub(crate) exclusions: Vec<CrossShardExclusion>,
     /// Foreign keys that reference rows on other replica sets.
     pub(crate) parents: Vec<ForeignKey>,
     /// Foreign keys by which rows on other replica sets reference this table, each with its referencing table.
@@ -77,7 +79,7 @@ pub(crate) struct ChangeReport {
     pub(crate) deletes: bool,
 }
 
-/// Row changes whose foreign keys remain to be enforced.
+/// Row changes whose foreign keys and exclusions remain to be enforced.
 pub(crate) struct UncheckedChanges {
     pub(crate) constraints: Rc<TableConstraints>,
     pub(crate) changes: Vec<RowChange>,
@@ -93,7 +95,7 @@ impl DistributedState {
         changes: Vec<RowChange>,
         has_run_actions: bool,
     ) {
-        if constraints.parents.is_empty() && constraints.children.is_empty() {
+        if constraints.keys().next().is_none() {
             return;
         }
         let is_same = |own: &&mut UncheckedChanges| {
@@ -173,7 +175,8 @@ impl CrossShardConstraints {
             _ => return false,
         };
         let own = self.tables.get(&table.oid);
-        let checks_new_rows = own.is_some_and(|own| !own.global_indexes.is_empty() || !own.parents.is_empty());
+        let checks_new_rows = own
+            .is_some_and(|own| !(own.global_indexes.is_empty() && own.exclusions.is_empty() && own.parents.is_empty()));
         if prepared.may_have_stages()
             || table.is_in_partition_tree()
             || !table.triggers.is_empty()
@@ -230,11 +233,19 @@ impl TableConstraints {
     pub(crate) fn of_keys(catalog: &Catalog, table: &Arc<Table>, children: Vec<(Arc<Table>, ForeignKey)>) -> Self {
         let parents = children.iter().filter(|(child, _)| child.oid == table.oid).map(|(_, key)| key.clone()).collect();
         let children = keys_to_rows(catalog, table, children);
-        Self { table: table.clone(), columns: Vec::new(), global_indexes: Vec::new(), parents, children }
+        Self {
+            table: table.clone(),
+            columns: Vec::new(),
+            global_indexes: Vec::new(),
+            exclusions: Vec::new(),
+            parents,
+            children,
+        }
     }
 
     fn keys(&self) -> impl Iterator<Item = Oid> {
-        self.parents.iter().chain(self.children.iter().map(|(_, key)| key)).map(|key| key.oid)
+        let references = self.parents.iter().chain(self.children.iter().map(|(_, key)| key)).map(|key| key.oid);
+        references.chain(self.exclusions.iter().map(|own| own.locks))
     }
 
     fn of(table: &Arc<Table>, catalog: &Catalog, moves: bool) -> Option<Self> {
@@ -248,6 +259,7 @@ impl TableConstraints {
             Some(_) => UniqueKey::all(table, catalog).into_iter().filter_map(key).collect(),
             None => Vec::new(),
         };
+        let exclusions = CrossShardExclusion::all(table, catalog);
         let is_watched = |table: &Table| !(table.references_off || table.is_partitioned());
         let parents = table.foreign_keys.iter().filter(|key| key.apart && is_watched(table)).cloned();
         let (parents, mut children): (Vec<ForeignKey>, _) = (parents.collect(), Vec::new());
@@ -258,14 +270,16 @@ impl TableConstraints {
         let matters = |column: &usize| {
             (table.spread.is_some() && distribution_columns(table).contains(column))
                 || keys.iter().any(|(key, _)| key.depends_on(*column))
+                || exclusions.iter().any(|own| own.key.depends_on(*column))
                 || parents.iter().any(|key| key.columns.contains(column))
                 || children.iter().any(|(_, key)| key.target_columns.contains(column))
         };
         let columns = table.live_columns().map(|(at, _)| at).filter(matters).collect();
-        let has_some = moves || !(keys.is_empty() && parents.is_empty() && children.is_empty());
+        let has_some =
+            moves || !(keys.is_empty() && exclusions.is_empty() && parents.is_empty() && children.is_empty());
         // The Write operator reports the keys that a local table loses.
         let children = if table.clusters.is_empty() { Vec::new() } else { children };
-        has_some.then(|| Self { table: table.clone(), columns, global_indexes: keys, parents, children })
+        has_some.then(|| Self { table: table.clone(), columns, global_indexes: keys, exclusions, parents, children })
     }
 
     /// Decodes one row version of a report. It has the columns that `capture_setting` requested.
@@ -298,6 +312,13 @@ impl<'a> ReportReader<'a> {
     fn take<const N: usize>(&mut self) -> Result<[u8; N], SqlError> {
         self.bytes(N)?.try_into().map_err(|_| malformed_report())
     }
+}
+
+/// Returns the tables with which the coordinator checks a table's new rows.
+pub(crate) fn checking_tables(catalog: &Catalog, table: &Arc<Table>) -> Vec<Oid> {
+    let Some(own) = TableConstraints::of(table, catalog, false) else { return Vec::new() };
+    let indexes = own.global_indexes.iter().map(|(_, index)| *index).chain(own.exclusions.iter().map(|own| own.locks));
+    indexes.chain(own.parents.iter().map(|key| key.target)).collect()
 }
 
 fn malformed_report() -> SqlError {
@@ -386,6 +407,8 @@ pub(crate) async fn enforce(
         if state.change_reports.is_empty() && !state.unchecked.iter().any(is_due) {
             break;
         }
+        // Under READ COMMITTED, checks must see the rows of the transactions that the statement has waited for.
+        backend.remote_state.get_mut().holds_snapshot = false;
         if level > Enforcement::UniqueKeys {
             advance_command(backend)?;
         }
@@ -401,6 +424,16 @@ pub(crate) async fn enforce(
         }
         let due = Vec::from_iter(backend.remote_state.get_mut().unchecked.extract_if(.., |own| is_due(own)));
         for due in due {
+            for constraint in due.constraints.exclusions.iter().filter(|_| level == Enforcement::All) {
+                let rows = constraint.changed_rows(&due.changes);
+                match backend.state.active_ref().filter(|active| constraint.is_deferred(active)) {
+                    Some(active) => {
+                        let since = active.savepoints.last().map_or(0, |savepoint| savepoint.remote_checks);
+                        backend.remote_state.get_mut().defer_exclusion(constraint, rows, since);
+                    }
+                    None => _ = Box::pin(constraint.check(backend, &rows, Rows::Written, deadline)).await?,
+                }
+            }
             foreign_keys::enforce_foreign_keys(backend, &due, level == Enforcement::All, deadline).await?;
             if level < Enforcement::All {
                 backend.remote_state.get_mut().queue_changes(due.constraints, due.changes, true);

@@ -39,6 +39,7 @@ use cairn_sql_types::{Datum, SqlError, TypeId};
 
 use crate::constraints::conflicts;
 use crate::constraints::cross_shard::{self, RowChange, UncheckedChanges};
+use crate::constraints::exclusion::{CrossShardExclusion, Rows};
 use crate::constraints::key_comparison::{KeyComparison, convert, convert_exactly};
 use crate::dml::batches;
 use crate::participant::pool::DistributedState;
@@ -53,11 +54,12 @@ const BATCH_KEYS: usize = 1_000;
 /// A set of key values in the compared types, indexed by their encoding.
 type KeyValues = BTreeMap<Vec<u8>, Vec<Datum>>;
 
-/// A deferred foreign key check.
+/// A deferred check of a foreign key or of a [`CrossShardExclusion`].
 #[derive(Debug, serde::Serialize, serde::Deserialize)]
 pub(crate) struct DeferredCheck {
-    /// The referencing table and its foreign key.
+    /// The referencing table and its foreign key, or the constrained table and its lock table.
     key: (Oid, Oid),
+    /// The key values, or for an exclusion the new rows in the order of their writes.
     values: KeyValues,
     /// The check is for removed parent keys, not for new child rows.
     is_parent_removal: bool,
@@ -67,6 +69,27 @@ pub(crate) struct DeferredCheck {
 }
 
 impl DistributedState {
+    /// Queues the check of new rows. The checks from position `since` on belong to the innermost savepoint.
+    pub(super) fn defer_exclusion(&mut self, constraint: &CrossShardExclusion, rows: Vec<Vec<Datum>>, since: usize) {
+        if !rows.is_empty() {
+            let values = self.pending_values((constraint.key.table().oid, constraint.locks), false, since);
+            let numbers = (values.len() as u64..).map(|number| number.to_be_bytes().to_vec());
+            values.extend(numbers.zip(rows));
+        }
+    }
+
+    /// Finds or adds a pending check at or after position `since`, and returns its values.
+    fn pending_values(&mut self, key: (Oid, Oid), is_parent_removal: bool, since: usize) -> &mut KeyValues {
+        let checks = &mut self.deferred_checks;
+        let is_same =
+            |due: &DeferredCheck| (due.key, due.is_parent_removal, due.passed_at) == (key, is_parent_removal, None);
+        let at = (since..checks.len()).find(|at| is_same(&checks[*at])).unwrap_or(checks.len());
+        if at == checks.len() {
+            checks.push(DeferredCheck { key, values: KeyValues::new(), is_parent_removal, passed_at: None });
+        }
+        &mut checks[at].values
+    }
+
     /// Returns the number of deferred checks, for a savepoint to record.
     pub(crate) fn count_deferred_checks(&self) -> usize {
         self.deferred_checks.len()
@@ -80,10 +103,14 @@ impl DistributedState {
             .for_each(|due| due.passed_at = due.passed_at.filter(|savepoints| *savepoints <= savepoint));
     }
 
-    /// Returns whether changes of a table have pending deferred checks.
+    /// Returns whether changes of a table have pending deferred foreign key checks.
     pub(crate) fn has_deferred_checks(&self, table: &Table) -> bool {
         let is_of_table = |due: &DeferredCheck| {
-            if due.is_parent_removal { table.referenced_by.contains(&due.key) } else { due.key.0 == table.oid }
+            if due.is_parent_removal {
+                table.referenced_by.contains(&due.key)
+            } else {
+                table.foreign_keys.iter().any(|key| due.key == (table.oid, key.oid))
+            }
         };
         self.deferred_checks.iter().any(|due| due.passed_at.is_none() && is_of_table(due))
     }
@@ -168,23 +195,8 @@ fn defer_check(backend: &mut Backend, table: &Table, key: &ForeignKey, values: &
     }
     let values = std::mem::take(values);
     let newest = backend.state.active_ref().and_then(|active| active.savepoints.last());
-    let mut since = backend
-        .remote_state
-        .get_mut()
-        .deferred_checks
-        .iter_mut()
-        .skip(newest.map_or(0, |savepoint| savepoint.remote_checks));
-    match since
-        .find(|due| due.key == (table.oid, key.oid) && due.is_parent_removal == is_gone && due.passed_at.is_none())
-    {
-        Some(due) => due.values.extend(values),
-        None => backend.remote_state.get_mut().deferred_checks.push(DeferredCheck {
-            key: (table.oid, key.oid),
-            values,
-            is_parent_removal: is_gone,
-            passed_at: None,
-        }),
-    }
+    let since = newest.map_or(0, |savepoint| savepoint.remote_checks);
+    backend.remote_state.get_mut().pending_values((table.oid, key.oid), is_gone, since).extend(values);
     true
 }
 
@@ -194,11 +206,22 @@ pub(crate) async fn run_deferred_cross_shard_checks(
     at_end: bool,
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
+    // The snapshot of the last statement is too old.
+    backend.remote_state.get_mut().holds_snapshot = false;
     let savepoints = backend.state.active_ref().map_or(0, |active| active.savepoints.len());
     for at in 0..backend.remote_state.get().deferred_checks.len() {
         let (catalog, due) = (backend.catalog(), &backend.remote_state.get().deferred_checks[at]);
         let Some(table) = catalog.table(due.key.0).filter(|_| due.passed_at.is_none()) else { continue };
-        let Some(key) = table.foreign_keys.iter().find(|key| key.oid == due.key.1) else { continue };
+        let Some(key) = table.foreign_keys.iter().find(|key| key.oid == due.key.1) else {
+            let found = CrossShardExclusion::all(table, &catalog).into_iter().find(|own| own.locks == due.key.1);
+            let active = backend.state.active_ref().filter(|_| !at_end);
+            if let Some(constraint) = found.filter(|own| !active.is_some_and(|active| own.is_deferred(active))) {
+                let rows = Vec::from_iter(due.values.values().cloned());
+                Box::pin(constraint.check(backend, &rows, Rows::Written, deadline)).await?;
+                backend.remote_state.get_mut().deferred_checks[at].passed_at = Some(savepoints);
+            }
+            continue;
+        };
         let waits = |active: &ActiveTransaction| active.deferrals.is_deferred(key.oid, key.deferral);
         if !at_end && backend.state.active_ref().is_some_and(waits) {
             continue;

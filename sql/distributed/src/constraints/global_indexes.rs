@@ -17,30 +17,30 @@ use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{Datum, SqlError, TypeId};
 
 use crate::constraints::cross_shard;
+use crate::constraints::exclusion::{CrossShardExclusion, conflict_keys};
 use crate::constraints::unique_keys::{self, distribution_key_of, global_index_name};
 use crate::dml::batches;
-use crate::execute::unsupported;
 use crate::schema::{propagate, redistribute};
 use crate::state::RemoteStateExt;
 use crate::transaction::coordinator;
 
 /// Returns the unique keys of a table that need a global index, because duplicates could be on different replica sets.
-fn keys_needing_global_index(table: &Arc<Table>, backend: &Backend) -> Result<Vec<UniqueKey>, SqlError> {
+fn keys_needing_global_index(table: &Arc<Table>, catalog: &Catalog) -> Vec<UniqueKey> {
     // A unique key contains the partition key, so each partition has its own index.
     if table.spread.is_none() || table.is_partitioned() {
-        return Ok(Vec::new());
+        return Vec::new();
     }
-    let by = distribution_columns(table);
-    if let Some(index) = table.indexes.iter().find(|index| !is_enforceable_when_sharded(index, by)) {
-        let what = if index.is_exclusion() { "an EXCLUDE constraint" } else { "a deferrable unique constraint" };
-        return Err(unsupported(&format!(
-            "{what} without the columns of DISTRIBUTED BY ({})",
-            quoted_column_list(table, by)
-        )));
-    }
-    let mut keys = UniqueKey::all(table, &backend.catalog());
-    keys.retain(|key| !key.decides(by));
-    Ok(keys)
+    let (by, mut keys) = (distribution_columns(table), UniqueKey::all(table, catalog));
+    keys.retain(|key| {
+        !key.decides(by) && table.index(key.oid()).is_none_or(|own| is_enforceable_when_sharded(own, by))
+    });
+    keys
+}
+
+/// Returns the names of a table's global indexes and lock tables.
+fn storage_names(table: &Arc<Table>, catalog: &Catalog) -> Vec<String> {
+    let indexes = keys_needing_global_index(table, catalog).into_iter().map(|key| global_index_name(table, &key));
+    indexes.chain(conflict_keys(table, catalog).into_iter().map(|(_, name)| name)).collect()
 }
 
 /// Creates the missing global indexes and drops the unused ones after DDL. With `fills`, new indexes are built from
@@ -54,7 +54,7 @@ pub(crate) async fn sync_global_indexes(
     let mut wanted = BTreeSet::new();
     for table in &tables {
         let made = create_global_indexes(backend, table, deadline).await?;
-        wanted.extend(keys_needing_global_index(table, backend)?.iter().map(|key| global_index_name(table, key)));
+        wanted.extend(storage_names(table, &backend.catalog()));
         if fills {
             build_global_indexes(backend, table, &made, deadline).await?;
         }
@@ -84,8 +84,7 @@ async fn create_global_indexes(
     deadline: Option<Instant>,
 ) -> Result<BTreeSet<String>, Failure> {
     let mut made = BTreeSet::new();
-    for key in keys_needing_global_index(table, backend)? {
-        let name = global_index_name(table, &key);
+    for name in storage_names(table, &backend.catalog()) {
         if let Some(known) = find_global_index(&backend.catalog(), &name) {
             if known.tier != table.tier {
                 // The index follows its table to the new tier. The rebalancer moves its rows.
@@ -120,7 +119,7 @@ async fn create_global_indexes(
 }
 
 /// Looks up a global index table by name.
-fn find_global_index(catalog: &Catalog, name: &str) -> Option<Arc<Table>> {
+pub(super) fn find_global_index(catalog: &Catalog, name: &str) -> Option<Arc<Table>> {
     match catalog.relation(catalog.schema(GLOBAL_INDEX_SCHEMA)?.oid, name) {
         Some(Relation::Table(list)) => Some(list.clone()),
         _ => None,
@@ -150,14 +149,20 @@ async fn run_as_owner(backend: &mut Backend, text: &str, deadline: Option<Instan
     done.map(drop)
 }
 
-/// Builds new global indexes from all rows of a table. Fails with 23505 on a duplicate.
+/// Builds new global indexes from all rows of a table, and validates the constraints of new lock tables.
 async fn build_global_indexes(
     backend: &mut Backend,
     table: &Arc<Table>,
     lists: &BTreeSet<String>,
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
-    let mut keys = keys_needing_global_index(table, backend)?;
+    let catalog = backend.catalog();
+    for constraint in CrossShardExclusion::all(table, &catalog) {
+        if catalog.table(constraint.locks).is_some_and(|locks| lists.contains(&*locks.name)) {
+            Box::pin(constraint.validate(backend, deadline)).await?;
+        }
+    }
+    let mut keys = keys_needing_global_index(table, &catalog);
     keys.retain(|key| lists.contains(&global_index_name(table, key)));
     if keys.is_empty() {
         return Ok(());

@@ -1,8 +1,9 @@
-//! Cross-shard constraints: unique keys and foreign keys whose rows are on several replica sets.
+//! Cross-shard constraints: unique keys, exclusion constraints and foreign keys whose rows are on several replica sets.
 
 pub(crate) mod capture;
 pub(crate) mod conflicts;
 pub(crate) mod cross_shard;
+pub(crate) mod exclusion;
 pub(crate) mod foreign_keys;
 pub(crate) mod global_indexes;
 pub(crate) mod key_comparison;

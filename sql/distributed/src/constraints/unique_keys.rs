@@ -36,8 +36,12 @@ pub(crate) type GlobalIndexEntry = (Vec<u8>, Vec<u8>);
 /// Returns the name of the table that stores a key's global index. The name changes when the table is redistributed or
 /// rewritten, so that a new index is built.
 pub(crate) fn global_index_name(table: &Table, key: &UniqueKey) -> String {
+    storage_name(table, key.oid(), key.space())
+}
+
+pub(super) fn storage_name(table: &Table, index: Oid, space: cairn_base::SpaceId) -> String {
     let by: Vec<String> = distribution_columns(table).iter().map(usize::to_string).collect();
-    format!("{}_{}_{}", key.oid().0, key.space().0, by.join("_"))
+    format!("{}_{}_{}", index.0, space.0, by.join("_"))
 }
 
 /// Encodes the distribution key of a row.

@@ -99,12 +99,14 @@ pub(crate) async fn insert_with_forwarded_clauses(
 ) -> Result<Completed, Failure> {
     let frame = insert_clauses(prepared.text_as_bound())?;
     let (into, rows) = compute_insert_rows(backend, insert, prepared, params, deadline).await?;
-    let rows = route_new_rows(backend, &insert.table, &into, rows)?;
-    let rows = conflicts::reserve_arbiter_keys(backend, insert, &into, rows, deadline).await?;
+    let mut left = route_new_rows(backend, &insert.table, &into, rows)?.into_iter();
     let mut answer = RemoteResult::begin(prepared, options, client);
     answer.add_command_tag("INSERT 0 0");
-    let own = results::encode_params(backend, prepared, params)?;
-    insert_remote_rows(backend, &insert.table, &into, rows, (frame, own), &mut answer, deadline, client).await?;
+    while !left.as_slice().is_empty() {
+        let rows = conflicts::next_rows(backend, insert, &into, &mut left, deadline).await?;
+        let own = results::encode_params(backend, prepared, params)?;
+        insert_remote_rows(backend, &insert.table, &into, rows, (frame, own), &mut answer, deadline, client).await?;
+    }
     Ok(answer.finish())
 }
 
@@ -158,11 +160,14 @@ pub(super) async fn upsert_rows(
     tail += " RETURNING own.xmax";
     tail.extend(live.iter().map(|column| format!(", own.{}", quote_ident(&table.columns[*column].name))));
     let rows = Vec::from_iter(rows.into_iter().map(|row| Vec::from_iter(into.iter().map(|at| row[*at].clone()))));
-    let rows = route_new_rows(backend, table, into, rows)?;
-    let rows = conflicts::reserve_arbiter_keys(backend, insert, into, rows, deadline).await?;
+    let mut left = route_new_rows(backend, table, into, rows)?.into_iter();
     let formats = Formats::default();
     let (mut answer, frame) = (RemoteResult::buffered(&columns, &formats), InsertClauses { alias: "own", tail: &tail });
-    insert_remote_rows(backend, table, into, rows, (frame, Vec::new()), &mut answer, deadline, &mut NullClient).await?;
+    while !left.as_slice().is_empty() {
+        let rows = conflicts::next_rows(backend, insert, into, &mut left, deadline).await?;
+        insert_remote_rows(backend, table, into, rows, (frame, Vec::new()), &mut answer, deadline, &mut NullClient)
+            .await?;
+    }
     let whole = |mut row: Vec<Datum>| {
         let mut whole = expand_row(table, &live, row.split_off(1));
         whole.append(&mut row);

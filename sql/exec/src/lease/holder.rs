@@ -111,8 +111,15 @@ impl LeaseHolder {
                 requests.push((number, request));
             }
             let (version, users) = (cache.version.load(Ordering::SeqCst), cache.locks.report());
-            let report =
-                Report { version, is_acknowledgement: link.has_update.get(), renews, releases, users, requests };
+            let report = Report {
+                version,
+                is_acknowledgement: link.has_update.get(),
+                renews,
+                releases,
+                users,
+                requests,
+                enforces_constraints: true,
+            };
             messages::send(&mut writer, &report).await?;
             if releases {
                 return Ok(());

@@ -19,6 +19,7 @@ use crate::lease::image::{self, CatalogImage};
 use crate::lease::messages::{self, Reply, Report, Update};
 use crate::lease::requests;
 use crate::lease::rules::Ledger;
+use crate::lease::upgrade::FindOutdatedMember;
 
 /// A link fails after this long without a report, so that a new one can renew the lease in time.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
@@ -58,6 +59,12 @@ impl LeaseServer {
         Ok(())
     }
 
+    /// Sets the function that names a member of the primary replica set with an earlier release.
+    #[doc(hidden)]
+    pub fn watch_outdated_members(&self, find: FindOutdatedMember) {
+        self.0.grantor.outdated.find_member.get_or_init(|| find);
+    }
+
     /// Serves an instance until the link fails, and renews its lease while `is_member` is set. An instance has one link
     /// at a time, which must not write unless the leader has its Raft lease.
     pub fn serve(
@@ -70,11 +77,13 @@ impl LeaseServer {
         let state = Rc::new(Link { core: self.0.clone(), holder, is_member, renews, replies, has_mail });
         Box::pin(async move {
             let (reader, writer) = tokio::io::split(link);
-            tokio::select! {
+            let ended = tokio::select! {
                 biased;
                 ended = state.receive_reports(reader) => ended,
                 ended = state.send_updates(writer) => ended,
-            }
+            };
+            state.core.grantor.outdated.holders.borrow_mut().remove(&state.holder);
+            ended
         })
     }
 }
@@ -97,6 +106,9 @@ impl Link {
             let received = core.timeout(SILENCE_MAX, messages::receive::<Report>(&mut reader)).await;
             let report = received.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
             grantor.reported.notify_waiters();
+            if !report.enforces_constraints {
+                grantor.outdated.holders.borrow_mut().insert(self.holder.clone());
+            }
             if report.releases {
                 grantor.ledger.borrow_mut().release(&self.holder);
                 return Ok(());
@@ -142,6 +154,11 @@ impl Link {
     /// Returns the current state. `sent` is the catalog that the holder has.
     fn next_update(&self, sent: &mut Option<Rc<CatalogImage>>) -> io::Result<Update> {
         let (grantor, mut catalog) = (&self.core.grantor, None);
+        if grantor.outdated.holders.borrow().contains(&self.holder)
+            && image::read_rows(&self.core, leased::has_coordinator_constraints).unwrap_or(true)
+        {
+            return Err(io::Error::new(io::ErrorKind::Unsupported, "its release cannot enforce all constraints"));
+        }
         let is_revoked = grantor.is_revoked.get();
         if !is_revoked {
             let image = match grantor.image.take() {

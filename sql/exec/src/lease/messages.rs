@@ -27,6 +27,9 @@ pub(super) struct Report {
     /// The transactions that use closed tables.
     pub(super) users: Vec<LockList>,
     pub(super) requests: Vec<(u64, CatalogRequest)>,
+    /// The holder enforces the definitions of the `upgrade` gate. Earlier releases omit this.
+    #[serde(default)]
+    pub(super) enforces_constraints: bool,
 }
 
 /// The grantor's state.
