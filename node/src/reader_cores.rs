@@ -9,10 +9,11 @@ use std::sync::Arc;
 use cairn_base::seam::{Clock, SystemClock};
 use cairn_cluster::SharedLease;
 use cairn_engine_api::{EngineError, Persisted};
+use cairn_plugin_host::SharedPlugins;
 use cairn_sql_analytics::Analytics;
 use cairn_sql_session::{
-    CatalogSnapshot, Core, CoreConfig, CumulativeStatistics, LocalFuture, PeerConnection, ReplicaSetOverview, Services,
-    ShardCoordinator,
+    CatalogSnapshot, Core, CoreConfig, CumulativeStatistics, LocalFuture, PeerConnection, PluginHost,
+    ReplicaSetOverview, Services, ShardCoordinator,
 };
 use cairn_sql_types::SqlError;
 use cairn_sql_wire::{
@@ -37,7 +38,7 @@ struct Setup {
     lease: Arc<SharedLease>,
     analytics: Arc<Analytics>,
     config: CoreConfig,
-    services: ReaderServices,
+    services: SharedServices,
 }
 
 /// Starts a reader on every core but the first, for the primary `core` with settings `config`, and a
@@ -54,7 +55,7 @@ pub(crate) fn start(
     }
     let (catalog, engines) =
         (core.publish_to_readers(count + inboxes.len()), core.with_shard(|shard| shard.engines().clone()));
-    let services = ReaderServices {
+    let services = SharedServices {
         shards: context.shards.clone(),
         shared_clock: context.resources.shared_clock(),
         statistics: context.statistics.clone(),
@@ -73,7 +74,9 @@ pub(crate) fn start(
     if !inboxes.is_empty() {
         tokio::task::spawn_local(core.clone().serve_coordinators());
     }
-    let start = |(inbox, number)| Box::new(CoordinatorSetup { reader: setup.clone(), number, inbox });
+    let start = |(inbox, number)| {
+        Box::new(CoordinatorSetup { reader: setup.clone(), number, inbox, plugins: context.plugin_agent.shared() })
+    };
     context.shards.start_coordinators(inboxes.into_iter().zip(count..).map(start));
     let hosts = Rc::new(ReaderCores::new(senders).with_coordinators(coordinators));
     tokio::task::spawn_local(io_offload::run(context.config.pg_carriers, Rc::downgrade(&hosts)));
@@ -82,12 +85,12 @@ pub(crate) fn start(
 
 async fn run(number: usize, setup: Setup, sessions: mpsc::UnboundedReceiver<OffloadTask>) -> Result<(), SqlError> {
     let (catalog, lease) = (setup.catalog.clone(), setup.lease.clone());
-    serve_reader_core(setup.open()?, catalog, Box::new(move || lease.holds()), number, sessions).await;
+    serve_reader_core(setup.open(None)?, catalog, Box::new(move || lease.holds()), number, sessions).await;
     Ok(())
 }
 
 impl Setup {
-    fn open(self) -> Result<Rc<Core>, SqlError> {
+    fn open(self, plugins: Option<Rc<dyn PluginHost>>) -> Result<Rc<Core>, SqlError> {
         let Self { engines, catalog, analytics, config, services, lease: _ } = self;
         let clock: Rc<dyn Clock> = Rc::new(SystemClock::new());
         let shard = Shard::new(
@@ -98,7 +101,15 @@ impl Setup {
             clock.clone(),
             Persisted::default(),
         );
-        Core::open_reader(config, shard, &catalog, analytics, clock, Rc::new(services), rand::random())
+        Core::open_reader(
+            config,
+            shard,
+            &catalog,
+            analytics,
+            clock,
+            Rc::new(ReaderServices { shared: services, plugins }),
+            rand::random(),
+        )
     }
 }
 
@@ -107,6 +118,7 @@ pub(crate) struct CoordinatorSetup {
     reader: Setup,
     number: usize,
     inbox: CoordinatorInbox,
+    plugins: Arc<SharedPlugins>,
 }
 
 impl CoordinatorSetup {
@@ -119,7 +131,8 @@ impl CoordinatorSetup {
     ) -> Result<impl Future<Output = ()> + use<>, SqlError> {
         let name = context.config.instance_name.as_str();
         context.metrics.count_wal_records_in(self.reader.services.statistics.shard(name));
-        let coordinator = ShardCoordinator::new(name.into(), shard, &*self.reader.open()?, self.number);
+        let reader = self.reader.open(Some(self.plugins.open_on_shard()))?;
+        let coordinator = ShardCoordinator::new(name.into(), shard, &reader, self.number);
         tokio::task::spawn_local(coordinator.watch_own_shard());
         Ok(serve_coordinator(coordinator, context.cancels.clone(), attention, self.inbox))
     }
@@ -127,8 +140,14 @@ impl CoordinatorSetup {
 
 /// The services of a reader core. It can reach per-core shards; anything else sends the statement back to the primary
 /// core.
-#[derive(Clone)]
 struct ReaderServices {
+    shared: SharedServices,
+    /// `None` unless the core is a coordinator.
+    plugins: Option<Rc<dyn PluginHost>>,
+}
+
+#[derive(Clone)]
+struct SharedServices {
     shards: Shards,
     shared_clock: Arc<cairn_txn::SharedClock>,
     statistics: Arc<CumulativeStatistics>,
@@ -159,22 +178,26 @@ impl Services for ReaderServices {
     }
 
     fn reach(&self, cluster: &str, _: Vec<String>) -> LocalFuture<Result<Box<dyn PeerConnection>, String>> {
-        match self.shards.reach(cluster) {
+        match self.shared.shards.reach(cluster) {
             Some(line) => Box::pin(std::future::ready(line)),
             None => refused(),
         }
     }
 
     fn statistics(&self) -> Arc<CumulativeStatistics> {
-        self.statistics.clone()
+        self.shared.statistics.clone()
     }
 
     fn shared_clock(&self) -> Option<Arc<cairn_txn::SharedClock>> {
-        Some(self.shared_clock.clone())
+        Some(self.shared.shared_clock.clone())
+    }
+
+    fn plugins(&self) -> Option<Rc<dyn PluginHost>> {
+        self.plugins.clone()
     }
 
     fn has_shard(&self, cluster: &str) -> bool {
-        self.shards.has(cluster)
+        self.shared.shards.has(cluster)
     }
 
     fn cluster(&self) -> ReplicaSetOverview {

@@ -3,6 +3,7 @@
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cairn_plugin::messages::{Event, Reply, Rpc};
@@ -17,6 +18,7 @@ use crate::call_chains::Depth;
 use crate::error::{Result, about, error, link_lost};
 use crate::link::{Channel, Link};
 use crate::local::LocalCoordinator;
+use crate::programs::Program;
 use crate::protocol::{Answer, Assignment, Invocation, Message, RemoteError, Report, ServiceReport, unexpected};
 use crate::remote_transaction::RemoteTransaction;
 use crate::routines::check_depth;
@@ -24,7 +26,7 @@ use crate::runner::{Loaded, Runner, timed_out};
 use crate::supervision::{Conditions, State, Supervisor};
 use crate::usage::{ServiceId, lock};
 use crate::version::{Deployment, VersionId};
-use crate::{Plugins, store};
+use crate::{Plugins, SharedPlugins, store};
 
 /// The number of a service's requests and jobs that run at once. Others wait.
 const CALLS_MAX: usize = 32;
@@ -61,7 +63,17 @@ struct Service {
 impl Agent {
     /// Creates the agent of an instance. Without `has_network`, plugins cannot send HTTP requests.
     pub fn new(plugins: Plugins, name: String, tier: String, has_network: bool) -> Rc<Self> {
-        let runner = Runner::new(plugins, Instance { name, tier, is_leader: false }, has_network);
+        let shared = SharedPlugins::new(plugins, Instance { name, tier, is_leader: false });
+        Self::with_runner(Runner::new(shared, has_network))
+    }
+
+    /// Returns what other threads need to run functions and triggers.
+    #[doc(hidden)]
+    pub fn shared(&self) -> Arc<SharedPlugins> {
+        self.runner.shared.clone()
+    }
+
+    pub(crate) fn with_runner(runner: Runner) -> Rc<Self> {
         Rc::new_cyclic(|this| Self {
             runner,
             is_on_leader: Cell::new(false),
@@ -141,7 +153,7 @@ impl Agent {
         };
         let service = self.services.borrow().iter().find(serves).map(|(id, _)| id.clone());
         let Some((service, local)) = service.zip(self.local_coordinator()) else { return Ok(None) };
-        if !local.is_target(&self.runner.instance.borrow().name, caller, &rpc.target)? {
+        if !local.is_target(&lock(&self.runner.shared.instance).name, caller, &rpc.target)? {
             return Ok(None);
         }
         let (handler, event) = (rpc.method.clone(), Event::Rpc(rpc.payload.clone()));
@@ -204,7 +216,12 @@ impl Agent {
         if self.is_stopping.get() {
             return Report::default();
         }
-        self.runner.instance.replace(assignment.instance.clone());
+        for deployment in self.runner.shared.assign(&assignment) {
+            let agent = self.clone();
+            tokio::task::spawn_local(async move {
+                agent.runner.shared.set_program(&deployment.id, agent.compile(&deployment).await.ok());
+            });
+        }
         self.supervise(&assignment);
         let services = self.services.borrow();
         let exists =
@@ -225,7 +242,7 @@ impl Agent {
     /// Starts the next life cycle handler of each service that differs from the assignment.
     fn supervise(self: &Rc<Self>, assignment: &Assignment) {
         let mut services = self.services.borrow_mut();
-        for id in assignment.services.keys() {
+        for id in assignment.services.keys().filter(|id| !id.1.is_empty()) {
             if let Some(deployment) = assignment.deployments.iter().find(|own| own.id == id.0).cloned().map(Rc::new) {
                 services
                     .entry(id.clone())
@@ -290,15 +307,9 @@ impl Agent {
         self.run(deployment, invocation).await
     }
 
-    /// Runs a handler in a transaction of its own, and again after a conflict or a change of leader.
-    async fn run(&self, deployment: Rc<Deployment>, invocation: Invocation) -> Result<Reply> {
-        let usage = self.runner.usage.of(&deployment.id, &invocation.service.1);
-        if self.local_coordinator().is_none() {
-            // An instance without a catalog lease or a link could not learn that its service was disabled.
-            self.open_link().await?;
-        }
-        let agent = self.this.upgrade().expect("the agent is running");
-        let (reader, id) = (agent.clone(), deployment.id.clone());
+    /// Returns the code of a version, which it first reads from the primary leader.
+    async fn compile(self: &Rc<Self>, deployment: &Deployment) -> Result<Program> {
+        let (reader, id) = (self.clone(), deployment.id.clone());
         let read_piece = async move |path: &String, piece| match reader
             .open_link()
             .await?
@@ -309,7 +320,18 @@ impl Agent {
             _ => unexpected(),
         };
         let read = |path| async move { store::join_pieces(async |piece| read_piece(&path, piece).await).await };
-        let plugin = Loaded { program: self.runner.programs.of_plugin(&deployment, read).await?, deployment, usage };
+        self.runner.programs.of_plugin(deployment, read).await
+    }
+
+    /// Runs a handler in a transaction of its own, and again after a conflict or a change of leader.
+    async fn run(&self, deployment: Rc<Deployment>, invocation: Invocation) -> Result<Reply> {
+        let usage = self.runner.usage.of(&deployment.id, &invocation.service.1);
+        if self.local_coordinator().is_none() {
+            // An instance without a catalog lease or a link could not learn that its service was disabled.
+            self.open_link().await?;
+        }
+        let agent = self.this.upgrade().expect("the agent is running");
+        let plugin = Loaded { program: agent.compile(&deployment).await?, deployment, usage };
         let (deadline, mut pause) = (Instant::now() + plugin.deployment.timeout, Duration::from_millis(1));
         let error = loop {
             let may_run_locally = !invocation.depth.has_caller_in_chain()

@@ -27,7 +27,7 @@ use crate::version::{Version, VersionId};
 use crate::{Agent, dispatch};
 
 /// An instance that does not answer within this time loses its link, which aborts its transactions.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What the coordinator needs from its node.
 pub trait Cluster {
@@ -178,11 +178,13 @@ impl Coordinator {
             }
             let known = previous.members.iter().find(|known| known.address == member.address);
             member.link = known.and_then(|known| known.link.clone()).filter(|link| link.is_open());
+            let routines =
+                versions.iter().filter(|own| own.is_enabled).map(|own| ((own.id.clone(), String::new()), true));
             let assignment = Assignment {
                 instance: member.instance.clone(),
                 leaders: member.leaders.clone(),
                 deployments: versions.iter().map(Version::deployment).collect(),
-                services: member.assigned.clone(),
+                services: member.assigned.clone().into_iter().chain(routines).collect(),
                 restart: restart.clone(),
             };
             self.exchange(core, member, assignment)

@@ -13,6 +13,7 @@ use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::execute::single_row::SingleRowRun;
+use cairn_sql_exec::execute::typed_rows::Rows;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate::is_plan_current;
 use cairn_sql_plpgsql::spi;
@@ -40,7 +41,11 @@ enum Operation {
 
 /// The recent key statements of a session.
 #[derive(Default)]
-pub(crate) struct KeyStatements(RefCell<Vec<(Operation, String, Rc<Prepared>)>>);
+pub(crate) struct KeyStatements {
+    statements: RefCell<Vec<(Operation, String, Rc<Prepared>)>>,
+    /// The parameters and the result of [`Self::try_get`].
+    buffers: RefCell<(Vec<Datum>, Rows)>,
+}
 
 /// Serves a request in the backend's transaction block.
 pub(crate) async fn serve(
@@ -151,17 +156,43 @@ pub(crate) fn qualified_name(catalog: &Catalog, table: &Table) -> String {
 }
 
 impl KeyStatements {
+    /// Reads a row with a statement that has run before, unless that needs the general path or a wait.
+    pub(crate) fn try_get(&self, backend: &mut Backend, key: &TableValues) -> Result<Option<Reply>> {
+        let found = self.find(Operation::Get, key, |prepared| is_plan_current(backend, prepared));
+        let Some(prepared) = found else { return Ok(None) };
+        let (params, rows) = &mut *self.buffers.borrow_mut();
+        params.clear();
+        for (ty, value) in prepared.params().iter().zip(&key.values) {
+            params.push(to_datum(backend, *ty, value.clone())?);
+        }
+        if !SingleRowRun::new(backend, &prepared).map_or(Ok(false), |single| single.try_read(params, rows))? {
+            return Ok(None);
+        }
+        let types = prepared.columns().unwrap_or(&[]).iter().map(|column| column.ty.id);
+        to_rows(backend, types, rows.iter()).map(|rows| Some(Reply::Rows(rows)))
+    }
+
+    fn find(
+        &self,
+        operation: Operation,
+        access: &TableValues,
+        is_current: impl Fn(&Prepared) -> bool,
+    ) -> Option<Rc<Prepared>> {
+        let (statements, wanted) = (self.statements.borrow(), (operation, &access.table, access.values.len()));
+        let found = statements.iter().rfind(|(known, table, prepared)| {
+            (*known, table, prepared.params().len()) == wanted && is_current(prepared)
+        });
+        found.map(|(.., prepared)| prepared.clone())
+    }
+
     async fn prepare(&self, backend: &mut Backend, operation: Operation, access: &TableValues) -> Result<Rc<Prepared>> {
-        for (known, table, prepared) in self.0.borrow().iter().rev() {
-            let is_same = (*known, table, prepared.params().len()) == (operation, &access.table, access.values.len());
-            if is_same && is_plan_current(backend, prepared) {
-                return Ok(prepared.clone());
-            }
+        if let Some(prepared) = self.find(operation, access, |prepared| is_plan_current(backend, prepared)) {
+            return Ok(prepared);
         }
         let table = find_table(backend, &access.table)?;
         let text = key_statement(&table, &qualified_name(&backend.catalog(), &table), operation, access.values.len())?;
         let prepared = Box::pin(spi::prepare(backend, &text)).await?;
-        let mut cached = self.0.borrow_mut();
+        let mut cached = self.statements.borrow_mut();
         if cached.len() == CACHED_STATEMENTS_MAX {
             cached.remove(0);
         }

@@ -27,7 +27,8 @@
 //! ## Reading order
 //!
 //! 1. Packages: `manifest`, `migration`, `package`, `schema.sql`, `store`, `version`, `lifecycle`.
-//! 2. Calls: `routines`, `runner`, `programs`, `data`, `subtransactions`, `values`, `cors`, `outgoing`, `usage`.
+//! 2. Calls: `routines`, `runner`, `programs`, `data`, `subtransactions`, `values`, `cors`, `outgoing`, `usage`,
+//!    `enabled`.
 //! 3. Services: `protocol`, `link`, `coordinator`, `agent`, `supervision`, `transactions`, `dispatch`,
 //!    `local`, `call_chains`, `jobs`.
 
@@ -37,6 +38,7 @@ mod coordinator;
 mod cors;
 mod data;
 mod dispatch;
+mod enabled;
 mod error;
 mod jobs;
 mod lifecycle;
@@ -67,6 +69,8 @@ use cairn_plugin::runtime::Sandbox;
 
 pub use crate::agent::Agent;
 pub use crate::coordinator::{Cluster, Coordinator};
+#[doc(hidden)]
+pub use crate::enabled::SharedPlugins;
 pub use crate::manifest::check_name;
 pub use crate::package::{LinkedPackage, Package};
 pub use crate::store::{INSERT_PIECE, SCHEMA};

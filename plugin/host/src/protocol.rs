@@ -57,6 +57,7 @@ pub(crate) struct Assignment {
     /// All versions that exist.
     pub(crate) deployments: Vec<Deployment>,
     /// The services to run, each with whether it is enabled. ENABLE starts the services before it commits.
+    /// The empty name stands for the functions and triggers of an enabled version.
     pub(crate) services: BTreeMap<ServiceId, bool>,
     /// The version whose failed services must start again.
     pub(crate) restart: Option<VersionId>,

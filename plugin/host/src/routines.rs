@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
+use cairn_plugin::TableValues;
 use cairn_plugin::messages::{Event, Reply, Request, Rpc};
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::comment::class;
@@ -19,6 +20,7 @@ use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::plugins::PluginHost;
 use cairn_sql_exec::settings::pinned::PinnedSettings;
 use cairn_sql_exec::transaction::control;
+use cairn_sql_exec::transaction::handover::move_request;
 use cairn_sql_parser::plugin::PluginCommand;
 use cairn_sql_short::TriggerEvent;
 use cairn_sql_types::{Datum, SqlError, TypeId, guard};
@@ -46,6 +48,8 @@ pub(crate) struct SessionState {
     pub(crate) own_version: Option<VersionId>,
     /// A transaction's ID, and the versions that it has called.
     pinned: RefCell<(Option<u64>, Vec<Loaded>)>,
+    /// The role of the plugin that was called last, with its name and the catalog that it comes from.
+    last_role: RefCell<Option<(String, Arc<Shared>, Oid)>>,
     /// The settings for each plugin's role, with the catalog that they come from.
     settings: RefCell<Vec<(Oid, Arc<Shared>, PinnedSettings)>>,
 }
@@ -72,6 +76,27 @@ impl SessionState {
             cached.len() - 1
         });
         cached[at].2.apply(&mut backend.settings, config)
+    }
+
+    fn role_of(&self, core: &Core, id: &VersionId) -> Result<Oid> {
+        if let Some((name, source, role)) = &*self.last_role.borrow()
+            && *name == id.name
+            && Arc::ptr_eq(source, &core.shared.borrow())
+        {
+            return Ok(*role);
+        }
+        let role = store::role_of(core, id)?;
+        self.last_role.replace(Some((id.name.clone(), core.shared.borrow().clone(), role)));
+        Ok(role)
+    }
+
+    /// Returns the version that a transaction has called on this core.
+    fn find_pinned(&self, transaction: Option<u64>, name: &str) -> Option<Loaded> {
+        let (known, versions) = &mut *self.pinned.borrow_mut();
+        if std::mem::replace(known, transaction) != transaction {
+            versions.clear();
+        }
+        versions.iter().find(|pinned| pinned.deployment.id.name == name).cloned()
     }
 
     pub(crate) fn for_service(version: VersionId, depth: Depth) -> Self {
@@ -139,6 +164,7 @@ impl PluginHost for Coordinator {
                     .await?;
                 return to_result(backend, routine, reply);
             } else if routine.body == STATUS {
+                backend.require_catalog_shard()?;
                 return to_result(backend, routine, Box::pin(status::read(&self, backend, deadline)).await?);
             } else if routine.result == TypeId::TRIGGER.0 {
                 return Err(SqlError::unsupported_message("trigger functions can only be called as triggers"));
@@ -149,7 +175,7 @@ impl PluginHost for Coordinator {
                 backend.enter_function();
             }
             let convert = |backend: &Backend, reply| to_result(backend, routine, reply);
-            let result = Box::pin(call_handler(&self, backend, routine, event, convert, deadline)).await;
+            let result = call_handler(&self, backend, routine, event, convert, deadline).await;
             if is_function {
                 backend.leave_function();
             }
@@ -234,10 +260,17 @@ async fn call_handler<T>(
     deadline: Option<Instant>,
 ) -> Result<T> {
     let ((name, handler), state) = (split_body(routine)?, SessionState::of(backend));
-    let plugin = pinned_version(coordinator, backend, &state, name, deadline).await?;
+    let plugin = match state.find_pinned(backend.state.active_ref().map(|active| active.txn.id().0), name) {
+        Some(plugin) => plugin,
+        None => {
+            let plugin = Box::pin(choose_version(coordinator, backend, &state, name, deadline)).await?;
+            state.pinned.borrow_mut().1.push(plugin.clone());
+            plugin
+        }
+    };
     let (id, depth) = (&plugin.deployment.id, state.depth.get());
     check_depth(id, depth)?;
-    let (role, owner) = (store::role_of(&backend.core, id)?, backend.catalog().owner(class::FUNCTION, routine.oid()));
+    let (role, owner) = (state.role_of(&backend.core, id)?, backend.catalog().owner(class::FUNCTION, routine.oid()));
     if owner != role && !backend.shared_catalog().is_superuser(owner) {
         return Err(foreign_routine(name));
     }
@@ -261,27 +294,42 @@ async fn call_handler<T>(
     result
 }
 
-/// Returns the version that the transaction has used so far, or else the enabled one.
-async fn pinned_version(
+/// Returns the version that the transaction has used on another core, or else the enabled one.
+async fn choose_version(
     coordinator: &Coordinator,
-    backend: &Backend,
+    backend: &mut Backend,
     state: &SessionState,
     name: &str,
     deadline: Option<Instant>,
 ) -> Result<Loaded> {
-    let transaction = backend.state.active_ref().map(|active| active.txn.id().0);
-    if state.pinned.borrow().0 != transaction {
-        state.pinned.replace((transaction, Vec::new()));
-    }
-    if let Some(pinned) = state.pinned.borrow().1.iter().find(|pinned| pinned.deployment.id.name == name) {
-        return Ok(pinned.clone());
+    let own_version = state.own_version.as_ref().filter(|own| own.name == name);
+    let used_digest = backend.state.active_ref().and_then(|active| active.plugin_digests.get(name)).cloned();
+    if backend.core.is_coordinator() {
+        let is_usable = |id: &VersionId| {
+            own_version.is_none_or(|own| own == id) && used_digest.as_ref().is_none_or(|used| *used == id.digest)
+        };
+        let enabled = coordinator.agent.runner.shared.find_enabled(backend.database.oid.0, name);
+        let plugin = enabled.filter(|plugin| is_usable(&plugin.deployment.id)).ok_or_else(move_request)?;
+        let active = backend.state.active().ok_or_else(move_request)?;
+        active.plugin_digests.insert(name.to_owned(), plugin.deployment.id.digest.clone());
+        return Ok(plugin);
     }
     let versions = coordinator.versions.get(&backend.core, backend.database.oid).await?;
-    let version = match state.own_version.as_ref().filter(|own| own.name == name) {
+    let version = match own_version {
         Some(own) => {
             // An instance that was unreachable during an upgrade may still run the old version.
             let dropped = || error(b"57P03", format!("{own} has been dropped")).hint("Repeat the request.");
             Some(versions.iter().find(|version| version.id == *own).ok_or_else(dropped)?)
+        }
+        None if let Some(digest) = &used_digest => {
+            let dropped =
+                || error(b"40001", format!("this transaction's version of plugin \"{name}\" has been dropped"));
+            Some(
+                versions
+                    .iter()
+                    .find(|version| version.id.name == name && version.id.digest == *digest)
+                    .ok_or_else(dropped)?,
+            )
         }
         None => versions.iter().find(|version| version.id.name == name && version.is_enabled),
     };
@@ -290,9 +338,7 @@ async fn pinned_version(
         return Err(error(b"55000", format!("plugin \"{name}\" is not enabled"))
             .hint(format!("Run ALTER PLUGIN {name} {known} ENABLE.")));
     };
-    let loaded = backend.interruptible(deadline, coordinator.load(&backend.core, version)).await??;
-    state.pinned.borrow_mut().1.push(loaded.clone());
-    Ok(loaded)
+    backend.interruptible(deadline, coordinator.load(&backend.core, version)).await?
 }
 
 /// The caller of a plugin's routine.
@@ -338,6 +384,15 @@ impl Caller for Session<'_> {
         let cancelled = statement.await;
         cancel.clear();
         Err(cancelled.err().filter(|error| error.fields().fatal).unwrap_or_else(|| timed_out(self.deployment)))
+    }
+
+    fn try_get(&mut self, key: &TableValues) -> Result<Option<Reply>> {
+        self.enter_scope()?;
+        self.state.statements.try_get(self.backend, key)
+    }
+
+    fn check_external_effect(&self) -> Result<()> {
+        self.backend.require_catalog_shard()
     }
 
     async fn abandon_subtransaction(&mut self) {

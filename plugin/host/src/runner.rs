@@ -1,6 +1,5 @@
 //! The loop that runs a handler: it resumes the code, serves its requests and enforces its time limit.
 
-use std::cell::RefCell;
 use std::fmt::Display;
 use std::panic::AssertUnwindSafe;
 use std::rc::Rc;
@@ -9,12 +8,12 @@ use std::time::{Duration, Instant};
 
 use cairn_plugin::messages::{Event, Reply, Request, Rpc};
 use cairn_plugin::runtime::{Call, SandboxedCall, Step};
-use cairn_plugin::{Instance, Level};
+use cairn_plugin::{Level, TableValues};
+use cairn_sql_exec::transaction::handover::is_move_request;
 use cairn_sql_types::SqlError;
 use futures::FutureExt;
-use tokio::sync::Semaphore;
 
-use crate::Plugins;
+use crate::SharedPlugins;
 use crate::cors::{self, Decision};
 use crate::error::{Result, about, error, from_plugin, printable, to_plugin};
 use crate::outgoing::HttpClient;
@@ -33,6 +32,14 @@ const LOG_MESSAGES_MAX: usize = 1000;
 pub(crate) trait Caller {
     /// Runs a statement, accesses a key or commits. After an error, the transaction or subtransaction has failed.
     async fn access_data(&mut self, request: Request) -> Result<Reply>;
+    /// Reads a row by its key without waiting. Returns `None` if the request needs [`Self::access_data`].
+    fn try_get(&mut self, _key: &TableValues) -> Result<Option<Reply>> {
+        Ok(None)
+    }
+    /// Fails with a move request if the call may be repeated on another core, and so must have no external effect.
+    fn check_external_effect(&self) -> Result<()> {
+        Ok(())
+    }
     /// Rolls back a subtransaction that a failed handler has left open, unless the transaction ends with the handler.
     async fn abandon_subtransaction(&mut self) {}
     /// Prepares the transaction for a remote procedure call. After an error, it has failed.
@@ -53,15 +60,13 @@ pub(crate) struct Loaded {
     pub(crate) usage: Arc<Mutex<Usage>>,
 }
 
-/// What all calls on an instance share.
+/// What all calls on a thread share.
 pub(crate) struct Runner {
     pub(crate) programs: Programs,
     pub(crate) usage: Arc<UsageRegistry>,
-    pub(crate) instance: RefCell<Instance>,
+    pub(crate) shared: Arc<SharedPlugins>,
     /// `None` for a baked file, whose grants may come from a stranger.
     http: Option<HttpClient>,
-    /// Bounds the threads on which handlers compute, so that a processor remains for the primary core.
-    threads: Semaphore,
 }
 
 enum Coroutine {
@@ -89,14 +94,12 @@ struct Run<'a> {
 }
 
 impl Runner {
-    pub(crate) fn new(plugins: Plugins, instance: Instance, has_network: bool) -> Self {
-        let processors = std::thread::available_parallelism().map_or(1, usize::from);
+    pub(crate) fn new(shared: Arc<SharedPlugins>, has_network: bool) -> Self {
         Self {
-            usage: plugins.usage.clone(),
-            programs: Programs::new(plugins),
-            instance: RefCell::new(instance),
+            usage: shared.plugins.usage.clone(),
+            programs: Programs::new(shared.plugins.clone()),
+            shared,
             http: has_network.then(HttpClient::new),
-            threads: Semaphore::new(processors.div_ceil(2)),
         }
     }
 
@@ -128,6 +131,9 @@ impl Runner {
         }
         let result =
             run.failure.map_or(result, Err).map_err(|error| error.within(|| format!("{id}, handler \"{name}\"")));
+        if result.as_ref().is_err_and(is_move_request) {
+            return result;
+        }
         let mut usage = lock(&plugin.usage);
         usage.calls += 1;
         usage.run_time += run.run_time;
@@ -208,7 +214,11 @@ impl<'a> Run<'a> {
             match step {
                 Step::Pause => {}
                 Step::Request(request) => {
-                    reply = Some(self.serve(request, caller).await?.map_err(|error| to_plugin(&error)))
+                    let served = match self.try_get(&request, caller) {
+                        Some(served) => served,
+                        None => Box::pin(self.serve(request, caller)).await?,
+                    };
+                    reply = Some(served.map_err(|error| to_plugin(&error)));
                 }
                 Step::Done(result) => return result.map_err(|error| about(self.subject, from_plugin(error))),
                 Step::Trap(trap, backtrace) => return Err(self.trapped(trap, &backtrace)),
@@ -219,7 +229,7 @@ impl<'a> Run<'a> {
     /// Continues a call that has used up a time slice, on another thread.
     async fn compute_off_core(&self, slot: &mut Option<Box<dyn SandboxedCall>>) -> Result<Step> {
         let (_permit, mut call) =
-            (self.runner.threads.acquire().await, slot.take().expect("a cancelled call is not resumed"));
+            (self.runner.shared.threads.acquire().await, slot.take().expect("a cancelled call is not resumed"));
         let compute = move || {
             let began = Instant::now();
             loop {
@@ -243,10 +253,25 @@ impl<'a> Run<'a> {
         }
     }
 
+    /// Serves a read by key, if that needs no wait.
+    #[inline]
+    fn try_get(&mut self, request: &Request, caller: &mut impl Caller) -> Option<Result<Reply>> {
+        let (Request::Get(key), None) = (request, &self.failure) else { return None };
+        caller.try_get(key).map_err(|error| self.failure.insert(error).clone()).transpose()
+    }
+
     /// Serves a request. The outer error ends the call, and the inner one goes to the handler.
     async fn serve(&mut self, request: Request, caller: &mut impl Caller) -> Result<Result<Reply>> {
         let Loaded { deployment, usage, .. } =
             self.plugin.ok_or_else(|| SqlError::internal("a module made a request"))?;
+        // The handler gets a move request as an error, because its instance is reused only if it returns.
+        if let Some(failure) = self.failure.as_ref().filter(|failure| is_move_request(failure)) {
+            return Err(failure.clone());
+        } else if matches!(request, Request::Http(_) | Request::Rpc(_))
+            && let Err(failure) = caller.check_external_effect()
+        {
+            return Ok(Err(self.failure.insert(failure).clone()));
+        }
         Ok(match request {
             Request::Config(service) => match deployment.config.get(&service).filter(|_| service != LIMITS) {
                 Some(json) => Ok(json.as_str().into()),
@@ -267,7 +292,7 @@ impl<'a> Run<'a> {
             Request::Count((name, amount)) => lock(usage).count(name, amount).map(Reply::from),
             Request::Now => Ok(chrono::Utc::now().timestamp_micros().into()),
             Request::Random => Ok(rand::random::<i64>().into()),
-            Request::Instance => Ok(Reply::Instance(self.runner.instance.borrow().clone())),
+            Request::Instance => Ok(Reply::Instance(lock(&self.runner.shared.instance).clone())),
             request => self.access_data(request, caller).await?,
         })
     }

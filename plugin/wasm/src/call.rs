@@ -46,7 +46,16 @@ pub(crate) struct Mailbox {
 impl Mailbox {
     /// Suspends the instance until its caller has answered.
     pub(crate) async fn ask(&self, request: Request) -> Result<Reply> {
+        self.send(request);
+        self.receive().await
+    }
+
+    pub(crate) fn send(&self, request: Request) {
         *lock(&self.request) = Some(request);
+    }
+
+    /// Suspends the instance until its caller has answered the request that was sent.
+    pub(crate) async fn receive(&self) -> Result<Reply> {
         suspend().await;
         std::future::poll_fn(|_| lock(&self.reply).take().map_or(Poll::Pending, Poll::Ready)).await
     }
@@ -122,7 +131,9 @@ struct Coroutine {
 
 impl SandboxedCall for Coroutine {
     fn resume(&mut self, reply: Option<Result<Reply>>) -> Step {
-        *lock(&self.mailbox.reply) = reply;
+        if reply.is_some() {
+            *lock(&self.mailbox.reply) = reply;
+        }
         match self.runtime.ticker.during(|| self.future.as_mut().poll(&mut Context::from_waker(Waker::noop()))) {
             Poll::Pending => lock(&self.mailbox.request).take().map_or(Step::Pause, Step::Request),
             Poll::Ready(Ok(result)) => Step::Done(result),

@@ -40,9 +40,9 @@ pub(crate) fn embed_world(mut module: Vec<u8>, wit: &str) -> Result<Vec<u8>> {
 fn link(engine: &Engine, bytes: &[u8]) -> wasmtime::Result<PluginPre<Account>> {
     let mut linker = Linker::<Account>::new(engine);
     linker.instance("cairn:plugin/host@0.1.0")?.func_wrap_async("ask", |mut store, (request,): (wit::Request,)| {
+        store.data().mailbox.send(request.convert());
         Box::new(async move {
-            let mailbox = &store.data().mailbox;
-            let reply: Result<wit::Reply, wit::Error> = mailbox.ask(request.convert()).await.convert();
+            let reply: Result<wit::Reply, wit::Error> = store.data().mailbox.receive().await.convert();
             store.set_epoch_deadline(SLICE_TICKS);
             Ok((reply,))
         })
@@ -67,7 +67,9 @@ impl Program for PluginPre<Account> {
     ) -> wasmtime::Result<Result<Reply>> {
         let reply = exports.call_handle(&mut *store, name, &event.convert()).await?;
         for is_error in [false, true] {
-            wasi::flush(store.data_mut(), is_error).await;
+            if !store.data().unfinished_lines[usize::from(is_error)].is_empty() {
+                Box::pin(wasi::flush(store.data_mut(), is_error)).await;
+            }
         }
         Ok(reply.convert())
     }

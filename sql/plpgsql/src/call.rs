@@ -119,8 +119,7 @@ pub(crate) async fn call_routine(
         Language::Sql => Box::pin(run_sql_body(backend, routine, args)).await,
         Language::Plpgsql => Box::pin(run_plpgsql(backend, routine, args, may_commit, deadline)).await,
         Language::Wasm | Language::Plugin => {
-            // The catalog has the code of a WebAssembly function, but only the catalog shard stores plugins.
-            let local = backend.core.services.plugins().filter(|_| routine.language == Language::Wasm);
+            let local = backend.core.services.plugins();
             match local.map_or_else(|| backend.require_catalog_shard().and_then(|()| backend.core.plugins()), Ok) {
                 Ok(plugins) => plugins.call(backend, routine, args, deadline).await.map_err(Failure::from),
                 Err(error) => Err(error.into()),

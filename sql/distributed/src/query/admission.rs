@@ -10,6 +10,7 @@ use std::sync::Arc;
 use cairn_sql_binder::tree::{Expr, Statement};
 use cairn_sql_binder::utility::{Copy, CopySource, Discard, Utility};
 use cairn_sql_binder::{Flags, TableUse};
+use cairn_sql_catalog::routine::Language;
 use cairn_sql_catalog::schema::{Column, ForeignKey, Relation, Table};
 use cairn_sql_catalog::trigger::Event;
 use cairn_sql_catalog::{Catalog, Oid};
@@ -22,7 +23,9 @@ use cairn_sql_parser::lexer::tokenize;
 use cairn_sql_router::compiled::Target;
 use cairn_sql_short::distributed::keys::operator_runs;
 use cairn_sql_types::Datum;
+use cairn_txn::TableLockMode;
 
+use crate::constraints::cross_shard::checking_tables;
 use crate::query::local_route::local_target;
 use crate::query::{compiled, replicas};
 use crate::state::RemoteStateExt;
@@ -168,13 +171,29 @@ fn can_copy(copy: &Copy, catalog: &Catalog) -> bool {
     copy.file.is_none()
         && match &copy.source {
             CopySource::Query(query) => !calls_catalog_shard(&Statement::Query(query.clone())),
-            CopySource::Table(table, _) if copy.from => copy.filter.is_none() && writes_stay_on_shards(catalog, table),
+            CopySource::Table(table, _) if copy.from => {
+                copy.filter.is_none() && reached_by_writes(catalog, table).is_some()
+            }
             CopySource::Table(table, _) => !table.clusters.is_empty(),
         }
 }
 
-/// Judges from the words of a table's triggers, and of all that they name, whether they need only distributed tables.
-fn writes_stay_on_shards(catalog: &Catalog, table: &Table) -> bool {
+/// Returns the locks that a COPY takes in advance for its triggers and constraints. Once its data flows, any change of
+/// the catalog would keep it from locking a new table.
+#[doc(hidden)]
+pub fn copy_locks(catalog: &Catalog, copy: &Copy) -> Vec<(Oid, TableLockMode)> {
+    let reached = match &copy.source {
+        CopySource::Table(table, _) if copy.from => reached_by_writes(catalog, table),
+        _ => None,
+    };
+    let tables = reached.into_iter().flatten().filter_map(|oid| catalog.table(oid));
+    let tables = tables.flat_map(|table| checking_tables(catalog, table).into_iter().chain([table.oid]));
+    tables.map(|table| (table, TableLockMode::AccessShare)).collect()
+}
+
+/// Returns the objects that a write to a table may use, judging from the words of its triggers and of all that they
+/// name. Returns `None` if it may need more than distributed tables.
+fn reached_by_writes(catalog: &Catalog, table: &Table) -> Option<BTreeSet<Oid>> {
     let (mut open, mut seen) = (vec![table.oid], BTreeSet::new());
     while let Some(oid) = open.pop() {
         if !seen.insert(oid) {
@@ -185,23 +204,27 @@ fn writes_stay_on_shards(catalog: &Catalog, table: &Table) -> bool {
                 || table.columns.iter().any(Column::default_calls_routine)
                 || table.triggers.iter().any(|trigger| trigger.constraint.is_some())
             {
-                return false;
+                return None;
             }
             open.extend(table.triggers.iter().map(|trigger| Oid(trigger.routine)));
+            open.extend(catalog.descendants(table).into_iter().map(|partition| partition.oid));
             open.extend(catalog.followers(table, |_| true));
         } else if let Some(routine) = catalog.routine(oid) {
-            let Ok(tokens) = tokenize(&routine.body) else { return false };
+            if routine.language == Language::Plugin {
+                return None;
+            }
+            let tokens = tokenize(&routine.body).ok()?;
             for token in &tokens {
                 let (TokenKind::Word(word) | TokenKind::Quoted(word)) = &token.kind else { continue };
                 if CATALOG_WORDS.contains(&&**word) || needs_catalog_shard(word) {
-                    return false;
+                    return None;
                 }
                 open.extend(catalog.named(word));
                 open.extend(catalog.routines().filter(|other| *other.name == **word).map(|other| other.oid()));
             }
         } else if matches!(catalog.relation_by_oid(oid), Some(Relation::View(_) | Relation::Sequence(_))) {
-            return false;
+            return None;
         }
     }
-    true
+    Some(seen)
 }

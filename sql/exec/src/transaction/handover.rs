@@ -161,7 +161,7 @@ impl TransactionImage {
         let ActiveTransaction {
             txn, isolation, access, deferrable, has_run_statement, timer,
             // `MovingTransaction` carries these.
-            chained: _, savepoints: _, deferrals: _,
+            chained: _, savepoints: _, deferrals: _, plugin_digests: _,
             // Only statements on the catalog shard set these.
             has_forced_access: _, is_plain_read: _, catalog: _, past: _, shared: _, temporary: _,
             sequences: _, suspended_reads: _, numbered_views: _, deferred_triggers: _,

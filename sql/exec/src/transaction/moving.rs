@@ -52,6 +52,10 @@ impl SessionVariables {
     }
 }
 
+/// Starts the name of a [`SavepointImage`] that only carries a plugin's name and digest. No client can choose such a name,
+/// and a new field would change the message between instances.
+const PLUGIN_DIGEST: &str = "\0digest ";
+
 /// The transaction of a moving session.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct MovingTransaction {
@@ -108,6 +112,13 @@ impl MovingTransaction {
                 remote_checks: savepoint.remote_checks,
                 constraints: savepoint.constraints,
             }));
+            savepoints.extend(active.plugin_digests.iter().map(|(plugin, digest)| SavepointImage {
+                name: format!("{PLUGIN_DIGEST}{plugin} {digest}"),
+                modes: Modes { access: active.access, constraints: Vec::new() },
+                settings: backend.settings.mark(),
+                remote_checks: 0,
+                constraints: 0,
+            }));
             // The next `Txn` must be able to write if a rollback can undo READ ONLY.
             if savepoints.iter().any(|savepoint| savepoint.modes.access == Access::ReadWrite) {
                 active.access = Access::ReadWrite;
@@ -139,6 +150,10 @@ impl MovingTransaction {
         resume(backend)?;
         for SavepointImage { name, modes, settings, remote_checks, constraints } in self.savepoints {
             if let Some(active) = backend.state.active() {
+                if let Some((plugin, digest)) = name.strip_prefix(PLUGIN_DIGEST).and_then(|rest| rest.split_once(' ')) {
+                    active.plugin_digests.insert(plugin.to_owned(), digest.to_owned());
+                    continue;
+                }
                 modes.apply(active);
             }
             define_savepoint(backend, name)?;

@@ -77,6 +77,9 @@ pub struct ActiveTransaction {
     /// The read logs of suspended queries. They are added to the read set at commit.
     pub suspended_reads: Vec<Arc<ReadLog>>,
     pub(crate) on_demand: OnDemandQueries,
+    /// By plugin, the digest of the version that the transaction has called on a coordinator.
+    #[doc(hidden)]
+    pub plugin_digests: std::collections::BTreeMap<String, String>,
     /// On a participant: the views that its coordinator has numbered, in ascending order.
     pub(crate) numbered_views: Vec<(u64, cairn_txn::ReadView)>,
     /// The constraint modes and the pending checks of deferrable constraints.
@@ -237,6 +240,7 @@ impl ActiveTransaction {
             savepoints: Vec::new(),
             suspended_reads: Vec::new(),
             on_demand: OnDemandQueries::default(),
+            plugin_digests: Default::default(),
             numbered_views: Vec::new(),
             deferrals: Deferrals::default(),
             deferred_triggers: DeferredTriggers::default(),
