@@ -6,6 +6,7 @@ from datetime import date, datetime
 from decimal import Decimal
 from uuid import UUID
 
+import psycopg
 from cassandra import AlreadyExists
 from cassandra.concurrent import execute_concurrent_with_args
 from cassandra.murmur3 import murmur3
@@ -127,6 +128,40 @@ def cells_and_elements_expire_separately() -> None:
 
 
 @check
+def sql_sees_no_expired_cell_before_the_purge() -> None:
+    run(
+        session,
+        """CREATE TYPE pair (z int, a int);
+        CREATE TABLE masked (k int PRIMARY KEY, v text, l list<int>, m map<int, int>, u pair); CREATE INDEX ON masked (v)""",
+    )
+    with psycopg.connect(autocommit=True, options="-c search_path=statements") as other:
+        # The purge needs an owner that may log in.
+        other.execute("CREATE ROLE no_purge; ALTER TABLE masked OWNER TO no_purge; CREATE VIEW over AS TABLE masked")
+        for key in range(4):
+            run(
+                session,
+                f"""UPDATE masked SET l = [2], m = {{-10: 1, 7: 1}}, u.a = 1 WHERE k = {key};
+                UPDATE masked USING TTL 1 SET v = 'x', l = [1] + l, m += {{-9: 2, 8: 2}}, u.z = 2 WHERE k = {key}""",
+            )
+        eventually(lambda: run(session, "SELECT count(v) FROM masked"), [(0,)])
+        for text, expected in [
+            ("SELECT count(*), count(v) FROM masked WHERE cql$purge_at <= now()", [(4, 0)]),
+            ("SELECT v, l, m, u FROM masked WHERE k = 1", [(None, [2], {"-10": 1, "7": 1}, {"a": 1})]),
+            ("SELECT v, count(*) FROM over GROUP BY v", [(None, 4)]),
+            ("SELECT a.k FROM masked a JOIN masked b ON a.v = b.v", []),
+            ("DELETE FROM masked WHERE v = 'x' RETURNING k", []),
+            ("UPDATE masked SET v = 'y', l = l || 3 WHERE k = 0 RETURNING v, l", [("y", [2, 3])]),
+        ]:
+            equal(other.execute(text).fetchall(), expected, text)
+        other.execute("UPDATE over SET v = 'y', l[2] = 3 WHERE k = 1")
+        other.execute("INSERT INTO masked VALUES (2) ON CONFLICT (k) DO UPDATE SET v = 'y', l = masked.l || 3")
+        other.execute("MERGE INTO masked USING (SELECT) s ON k = 3 WHEN MATCHED THEN UPDATE SET v = 'y', l = l || 3")
+        expect("SELECT l, m, u FROM masked WHERE v = 'y'", *[([2, 3], {-10: 1, 7: 1}, (None, 1))] * 4)
+        other.execute("ALTER TABLE masked OWNER TO CURRENT_USER")
+    eventually(lambda: sql("SELECT count(cql$purge_at), count(v) FROM statements.masked"), [(0, 4)])
+
+
+@check
 def conditions_and_batches_are_atomic() -> None:
     run(session, "CREATE TABLE lwt (p int, c int, s int STATIC, v int, l list<int>, PRIMARY KEY (p, c))")
     claim = session.prepare("INSERT INTO lwt (p, c, v) VALUES (1, 1, ?) IF NOT EXISTS")
@@ -165,13 +200,30 @@ def tokens_are_cassandras_and_order_limited_scans() -> None:
     session.execute(batch)
     tokens = sorted((murmur3(insert.bind(key).routing_key),) for key in keys)
     equal(sorted(run(session, "SELECT token(a, b) FROM ring")), tokens)
-    expect("SELECT token(a, b) FROM ring LIMIT 3", *tokens[:3])
-    expect(f"SELECT token(a, b) FROM ring WHERE token(a, b) > {tokens[2][0]} LIMIT 2", *tokens[3:5])
+    read = "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_user_tables WHERE relname = 'ring'"
+    for has_index in [True, False]:
+        before = sql(read)[0][0]
+        expect("SELECT token(a, b) FROM ring LIMIT 3", *tokens[:3])
+        expect(f"SELECT token(a, b) FROM ring WHERE token(a, b) > {tokens[500][0]} LIMIT 2", *tokens[501:503])
+        equal(sql(read)[0][0] - before < 500, has_index, "the scans read few rows")
+        sql("DROP INDEX IF EXISTS statements.ring_cairn_cql_token_a_b_idx")
     expect(
         "SELECT count(*), min(b), max(b), sum(b), avg(b), avg(cast(b AS double)) FROM ring",
         (1100, 0, 1099, 604450, 549, 549.5),
     )
     expect("TRUNCATE ring; SELECT count(b), sum(b), max(b) FROM ring", (0, 0, None))
+
+
+@check
+def sql_computes_the_same_tokens() -> None:
+    types = ["text", "boolean", "smallint", "bigint", "time", "date", "timestamp", "timeuuid"]
+    key, columns = ", ".join(f"c{ty}" for ty in types), ", ".join(f"c{ty} {ty}" for ty in types)
+    run(session, f"CREATE TABLE hashed ({columns}, PRIMARY KEY (({key})))")
+    for day, millis in [("'1969-12-31'", -1), (0, -(2**63)), (2**32 - 1, 2**63 - 1)]:
+        run(session, f"INSERT INTO hashed ({key}) VALUES ('é\0\1\2', true, -2, -3, 4, {day}, {millis}, {TIME_UUID})")
+    tokens = sql(f"SELECT cairn_cql_token({key}) FROM statements.hashed ORDER BY 1")
+    equal(len(tokens), 3)
+    expect(f"SELECT token({key}) FROM hashed LIMIT 9", *tokens)
 
 
 @check
@@ -237,6 +289,7 @@ def invalid_and_unsupported_statements_say_why() -> None:
         ("SELECT writetime(v) FROM t", "writetime"),
         ("CREATE MATERIALIZED VIEW w AS SELECT * FROM t", "MATERIALIZED VIEW"),
         ("CREATE FUNCTION f() RETURNS int", "CREATE FUNCTION"),
+        ("DELETE v FROM t WHERE p = 'a'", "Range deletions are not supported for specific columns"),
         ("INSERT INTO t (p, v) VALUES ('a', 1)", "clustering keys are missing: c"),
         ("INSERT INTO t (p, c) VALUES ('', 1)", "Key may not be empty"),
         ("INSERT INTO t (p, c) VALUES ('a', null)", "Invalid null"),

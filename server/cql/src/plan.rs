@@ -2,7 +2,6 @@
 //! the privileges.
 
 use std::cell::{Cell, RefCell};
-use std::collections::HashMap;
 use std::rc::Rc;
 
 use cairn_cql_protocol::ast::{Command, Statement};
@@ -10,6 +9,7 @@ use cairn_cql_protocol::parser::parse;
 use cairn_cql_protocol::request::{Argument, Call};
 use cairn_cql_protocol::response::{Metadata, Response};
 use cairn_cql_protocol::value;
+use rustc_hash::FxHashMap;
 
 use crate::expr::{Binder, Markers, check_size, footprint};
 use crate::schema::{Namespace, Schema};
@@ -106,7 +106,7 @@ struct Prepared {
 
 #[derive(Default)]
 pub(crate) struct PreparedCache {
-    statements: RefCell<HashMap<u128, Prepared>>,
+    statements: RefCell<FxHashMap<u128, Prepared>>,
     /// An upper bound of the size.
     bytes: Cell<usize>,
     uses: Cell<u64>,

@@ -1,5 +1,5 @@
-//! Removes expired cells from rows that outlive them, so that SQL stops seeing them. CQL hides them when it reads, and
-//! SQL's own expiry handles whole rows.
+//! Removes expired cells from rows that outlive them, to free their space. Until then, CQL and SQL hide them when they
+//! read. SQL's own expiry handles whole rows.
 //!
 //! The leader does this in a session of each table's owner, because the updates fire the owner's triggers.
 

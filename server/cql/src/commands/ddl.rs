@@ -20,6 +20,9 @@ const NAME_BYTES_MAX: usize = 48;
 pub(super) struct Script {
     pub(super) statements: Vec<String>,
     pub(super) ineffective_options: Vec<String>,
+    /// Whether new sharded tables use the default hash instead of tokens.
+    pub(super) uses_default_hash: bool,
+    pub(super) omits_token_index: bool,
 }
 
 pub(crate) async fn run(
@@ -37,7 +40,17 @@ pub(crate) async fn run(
             return Ok(None);
         }
         let mut response = Response::schema_change(&script.translate(session, ddl, names).await?);
-        run_script(session, &script.statements).await?;
+        match run_script(session, &script.statements).await {
+            // During a rolling upgrade, the leader refuses `distribution_hash` and the token index, or lacks them.
+            Err(error)
+                if matches!(ddl, Ddl::CreateTable(..)) && matches!(error.state(), "55000" | "22023" | "42883") =>
+            {
+                script = Script { uses_default_hash: true, omits_token_index: true, ..Script::default() };
+                script.translate(session, ddl, names).await?;
+                run_script(session, &script.statements).await?;
+            }
+            done => done?,
+        }
         if !script.ineffective_options.is_empty() {
             response.warn(&format!(
                 "These options are stored but have no effect: {}",

@@ -15,6 +15,8 @@ use crate::{Error, Result, Type, invalid};
 /// The first tier that stores shards.
 const DEFAULT_TIER: &str = "SELECT min(name) FROM pg_catalog._pico_tier WHERE NOT is_default AND bucket_count > 0 \
                             AND name IN (SELECT tier FROM pg_catalog.cairn_replicaset)";
+const HAS_TOKEN_HASH: &str = "SELECT 1 FROM pg_catalog.pg_class \
+                              WHERE oid = pg_catalog.to_regclass($1) AND 'distribution_hash=cassandra' = ANY (reloptions)";
 const GRANTS: &str = "SELECT privilege_type, CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END \
                       FROM pg_catalog.pg_class c, pg_catalog.aclexplode(relacl) WHERE c.oid = pg_catalog.to_regclass($1)";
 
@@ -55,12 +57,16 @@ impl Script {
 
     fn create_store(&mut self, store: &Store, placement: &str) {
         let (name, key) = (&store.name, field_list(store.key_fields()));
+        let hash = if placement.is_empty() || self.uses_default_hash { "" } else { ", distribution_hash = cassandra" };
         let constraint = |at: usize| if at < store.identifying_fields().len() { " NOT NULL" } else { "" };
         let columns =
             comma_list(store.fields.iter().enumerate().map(|(at, field)| declaration(field) + constraint(at)));
         self.add(format!(
-            "CREATE TABLE {name} ({columns}, PRIMARY KEY ({key})) USING vinyl {placement} WITH (expires = '{EXPIRES}')"
+            "CREATE TABLE {name} ({columns}, PRIMARY KEY ({key})) USING vinyl {placement} WITH (expires = '{EXPIRES}'{hash})"
         ));
+        if let Some((token, partition_key)) = store.token_order().filter(|_| !self.omits_token_index) {
+            self.add(format!("CREATE INDEX ON {name} ({token}, {partition_key})"));
+        }
         for column in [EXPIRES, PURGE_AT] {
             self.add(format!("CREATE INDEX ON {name} ({column}) WHERE {column} IS NOT NULL"));
         }
@@ -89,6 +95,8 @@ impl Script {
         match (&old.statics, &new.statics) {
             (Some(store), None) => self.add(format!("DROP TABLE {}", store.name)),
             (None, Some(store)) => {
+                self.omits_token_index = !old.has_token_index;
+                self.uses_default_hash = query(session, HAS_TOKEN_HASH, &[old.rows.name.as_str()]).await?.is_empty();
                 self.create_store(store, &placement(session, keyspace, &new).await?);
                 self.add(format!("ALTER TABLE {} OWNER TO {}", store.name, quote_identifier(&old.owner)));
                 for grant in query(session, GRANTS, &[old.rows.name.as_str()]).await?.iter() {

@@ -41,7 +41,10 @@ impl Input {
                     }
                 }
             }
-            self.buffer.reserve(READ_BYTES);
+            // Queued frames share the buffer, so reserving would allocate a new one.
+            if self.buffer.capacity() - self.buffer.len() < READ_BYTES / 4 {
+                self.buffer.reserve(READ_BYTES);
+            }
             self.socket.read_buf(&mut self.buffer).await.ok().filter(|count| *count > 0)?;
         }
     }

@@ -23,6 +23,7 @@ use cairn_cql_protocol::request::{Control, needs_session};
 use cairn_cql_protocol::response::{Event, Response};
 use cairn_sql_access::{ClientAddress, Session};
 use tokio::sync::broadcast::error::RecvError;
+use tokio::task::JoinSet;
 
 use input::{Frame, Input};
 use outbox::Outbox;
@@ -63,17 +64,26 @@ pub(crate) async fn serve(server: Rc<Server>, stream: Box<dyn ByteStream>, addre
             let (keyspace, events, queue, write_order) = Default::default();
             let client =
                 Rc::new(Client { server, address, user, password, keyspace, events, queue, write_order, outbox });
+            // As a task, these are not polled for each request.
+            let (mut background, shared) = (JoinSet::new(), client.clone());
+            background.spawn_local(async move {
+                tokio::select! {
+                    biased;
+                    () = worker::supervise(&shared, session) => {}
+                    () = shared.send_events() => {}
+                }
+            });
             tokio::select! {
                 biased;
                 () = client.receive(&mut input) => {}
-                () = worker::supervise(&client, session) => {}
-                () = client.send_events() => {}
+                _ = background.join_next() => {}
             }
         }
-        io::Result::Ok(())
     };
     // The outbox ends after its last reply, once everything else has been dropped.
-    tokio::try_join!(receiving, sending).map(drop)
+    let mut tasks = JoinSet::new();
+    tasks.spawn_local(receiving);
+    sending.await
 }
 
 /// Answers requests until the client has logged in. Returns `None` if the connection ends first.

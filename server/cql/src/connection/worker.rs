@@ -136,7 +136,7 @@ async fn attempt(execution: &mut Execution<'_>, slot: &mut Option<Session>, fram
     loop {
         if slot.as_ref().is_none_or(Session::is_closed) {
             *slot = None;
-            *slot = Some(execution.client.open_session().await?);
+            *slot = Some(Box::pin(execution.client.open_session()).await?);
         }
         let session = slot.as_mut().expect("the session is open");
         let version = session.schema_version();

@@ -32,6 +32,9 @@ impl Turn<'_> {
     pub(super) async fn wait(&self, partitions: u128) {
         let WriteOrder { running, changed, .. } = self.order;
         running.borrow_mut().iter_mut().filter(|own| own.0 == self.number).for_each(|own| own.1 = partitions);
+        if running.borrow().len() == 1 {
+            return;
+        }
         changed.notify_waiters();
         let is_blocked = || running.borrow().iter().any(|other| other.0 < self.number && other.1 & partitions != 0);
         while is_blocked() {
@@ -43,6 +46,8 @@ impl Turn<'_> {
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
         self.order.running.borrow_mut().retain(|other| other.0 != self.number);
-        self.order.changed.notify_waiters();
+        if !self.order.running.borrow().is_empty() {
+            self.order.changed.notify_waiters();
+        }
     }
 }

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::sync::LazyLock;
 
 use cairn_sql_access::{Mode, Rows, Session, Statement};
+use cairn_sql_types::functions::cql::TOKEN;
 use cairn_sql_types::{Datum, TypeId};
 
 use super::definition::{ColumnDefinition, TYPE_SUFFIX, TableDefinition, from_comment};
@@ -28,7 +29,9 @@ static QUERIES: LazyLock<[Statement; 4]> = LazyLock::new(|| {
         ),
         format!(
             "SELECT nspname::text, relname::text, obj_description(c.oid, 'pg_class'), array_to_string(conkey, ' '), \
-             pg_get_userbyid(relowner)::text FROM {tables} JOIN pg_constraint ON conrelid = c.oid \
+             pg_get_userbyid(relowner)::text, (c.oid IN (SELECT indrelid FROM pg_index \
+             WHERE indexprs IS NOT NULL AND strpos(pg_get_indexdef(indexrelid), '{TOKEN}(') > 0))::text \
+             FROM {tables} JOIN pg_constraint ON conrelid = c.oid \
              WHERE contype = 'p' AND {visible} ORDER BY 1, 2"
         ),
         format!(
@@ -99,7 +102,11 @@ fn add_tables(keyspaces: &mut BTreeMap<String, Keyspace>, tables: &Rows, attribu
             && let Some(columns) = columns.get(&(text(&row[0]), text(&row[1])))
             && let Some(table) = table(keyspace, row, columns)
         {
-            keyspace.tables.insert(table.name.clone(), Rc::new(Table { owner: text(&row[4]).to_owned(), ..table }));
+            let has_token_index = text(&row[5]) == "true" && table.rows.token_order().is_some();
+            keyspace.tables.insert(
+                table.name.clone(),
+                Rc::new(Table { owner: text(&row[4]).to_owned(), has_token_index, ..table }),
+            );
         }
     }
 }

@@ -33,6 +33,8 @@ pub(crate) struct Table {
     /// Whether the clustering order is the reverse of the stored order.
     pub(crate) is_descending: bool,
     pub(crate) has_counters: bool,
+    /// Whether the stored table has an index in [`Store::token_order`].
+    pub(crate) has_token_index: bool,
     pub(crate) default_ttl: i64,
     pub(crate) rows: Store,
     pub(crate) statics: Option<Store>,
@@ -103,6 +105,7 @@ impl Table {
             rows: store(Kind::Regular),
             statics: (static_end > key_len).then(|| store(Kind::Static)),
             has_counters: counters > 0,
+            has_token_index: false,
             origin,
             definition,
             columns,

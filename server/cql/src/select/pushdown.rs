@@ -1,6 +1,8 @@
 //! Translates filters into SQL conditions, so that SQL can use an index. A condition may admit more rows than its filter,
 //! for example expired cells, so the page applies every filter again.
 
+use std::ops::RangeInclusive;
+
 use cairn_cql_protocol::ast::Operator;
 use cairn_cql_protocol::value::text;
 use cairn_sql_types::TypeId;
@@ -49,4 +51,20 @@ pub(super) fn conditions(page: &Page<'_>, kinds: &[Kind]) -> Result<Conditions> 
         }
     }
     Ok(conditions)
+}
+
+/// Returns a range that contains the tokens of all result rows.
+pub(super) fn token_range(page: &Page<'_>) -> RangeInclusive<i64> {
+    let (mut first, mut last) = (i64::MIN, i64::MAX);
+    for (filter, operand) in page.filters.iter().filter(|own| own.0.subject == Subject::Token) {
+        // As an upper bound, the least token means the end of the ring.
+        let Some(token) = operand.as_int().filter(|token| *token != i64::MIN) else { continue };
+        if matches!(filter.operator, Operator::Equal | Operator::Greater | Operator::GreaterOrEqual) {
+            first = first.max(token);
+        }
+        if matches!(filter.operator, Operator::Equal | Operator::Less | Operator::LessOrEqual) {
+            last = last.min(token);
+        }
+    }
+    first..=last
 }

@@ -1,8 +1,8 @@
 //! Reads the rows of a query in result order, from the page's position.
 //!
 //! Partitions are stored in key order, whereas Cassandra's are in token order. That matters only with `LIMIT`, which
-//! selects other rows and which programs combine with `token()` to page by hand. Such a scan therefore first lists the
-//! partition keys, and sorts them by token.
+//! selects other rows and which programs combine with `token()` to page by hand. Such a scan therefore takes its partitions
+//! from the token index. Without that index, it lists all partition keys and sorts them.
 
 use std::cmp::Ordering;
 
@@ -29,6 +29,20 @@ const TOKEN_PASS_PARTITIONS: usize = 8192;
 
 /// A stored partition key with its token.
 type Partition = (i64, Vec<Datum>);
+
+/// The order in which partitions are listed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Order {
+    Key,
+    Token,
+}
+
+impl Order {
+    fn compare(self, store: &Store, a: &Partition, b: &Partition) -> Ordering {
+        let by_token = if self == Self::Token { a.0.cmp(&b.0) } else { Ordering::Equal };
+        by_token.then_with(|| store.compare_keys(&a.1, &b.1))
+    }
+}
 
 pub(super) struct Reader<'a> {
     session: &'a mut Session,
@@ -65,10 +79,12 @@ impl<'a> Reader<'a> {
     pub(super) async fn read(mut self) -> Result<Option<Response>> {
         if self.page.select.restrictions.prefix_len > 0 {
             self.read_named_partitions().await?;
+        } else if self.page.is_limited() && self.table.has_token_index {
+            Box::pin(self.read_in_order(Order::Token)).await?;
         } else if self.page.is_limited() {
-            Box::pin(self.read_in_token_order()).await?;
+            Box::pin(self.read_sorted_by_token()).await?;
         } else if self.table.statics.is_some() || self.page.has_partition_limit() {
-            Box::pin(self.read_in_key_order()).await?;
+            Box::pin(self.read_in_order(Order::Key)).await?;
         } else {
             let after = self.start.key.clone();
             self.read_range(&[], after).await?;
@@ -107,26 +123,28 @@ impl<'a> Reader<'a> {
         Some((self.start.token, self.start.key.get(..self.table.partition_len)?.to_vec()))
     }
 
-    async fn read_in_key_order(&mut self) -> Result<()> {
+    async fn read_in_order(&mut self, order: Order) -> Result<()> {
         let mut partitions = Vec::from_iter(self.first_partition());
-        let mut after = Some(self.first_partition().unwrap_or_default().1);
+        let mut after = Some(self.first_partition().unwrap_or((i64::MIN, Vec::new())));
+        let mut limit = self.page.rows_wanted().min(BATCH_ROWS_MAX);
         while self.read_partitions(&partitions).await? != Flow::Stop
             && let Some(key) = after
         {
-            (partitions, after) = self.list_partitions(&key).await?;
+            (partitions, after) = self.list_partitions(order, &key, limit).await?;
+            limit = (2 * limit).min(BATCH_ROWS_MAX);
         }
         Ok(())
     }
 
-    async fn read_in_token_order(&mut self) -> Result<()> {
+    async fn read_sorted_by_token(&mut self) -> Result<()> {
         let table = self.table;
-        let compare = |a: &Partition, b: &Partition| a.0.cmp(&b.0).then_with(|| table.rows.compare_keys(&a.1, &b.1));
+        let compare = |a: &Partition, b: &Partition| Order::Token.compare(&table.rows, a, b);
         let (mut partitions, mut has_more) = (Vec::from_iter(self.first_partition()), true);
         while self.read_partitions(&partitions).await? != Flow::Stop && has_more {
-            let (last, mut after) = (std::mem::take(&mut partitions).pop(), Some(Vec::new()));
+            let (last, mut after) = (std::mem::take(&mut partitions).pop(), Some(Partition::default()));
             while let Some(key) = after {
                 let listed;
-                (listed, after) = self.list_partitions(&key).await?;
+                (listed, after) = self.list_partitions(Order::Key, &key, BATCH_ROWS_MAX).await?;
                 partitions.extend(
                     listed.into_iter().filter(|own| last.as_ref().is_none_or(|last| compare(own, last).is_gt())),
                 );
@@ -138,30 +156,44 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Lists some of the candidate partitions that follow `after`, in key order. Also returns the key to continue from.
-    async fn list_partitions(&mut self, after: &[Datum]) -> Result<(Vec<Partition>, Option<Vec<Datum>>)> {
-        let (table, length) = (self.table, self.table.partition_len);
-        let (mut partitions, mut ends) = (Vec::<Partition>::new(), Vec::<Vec<Datum>>::new());
+    /// Lists the candidate partitions of up to `limit` rows that follow `after`. Also returns the one to continue from.
+    async fn list_partitions(
+        &mut self,
+        order: Order,
+        after: &Partition,
+        limit: usize,
+    ) -> Result<(Vec<Partition>, Option<Partition>)> {
+        let (table, tokens) = (self.table, pushdown::token_range(&self.page));
+        let compare = |a: &Partition, b: &Partition| order.compare(&table.rows, a, b);
+        let (mut partitions, mut ends) = (Vec::<Partition>::new(), Vec::<Partition>::new());
         for (store, mut conditions) in self.partition_sources()? {
             if !self.may_run_statement() {
                 return Ok((Vec::new(), None));
-            } else if !after.is_empty() {
-                store.restrict_after(&mut conditions, 0, after, false);
+            } else if !after.1.is_empty() {
                 tokio::task::yield_now().await;
             }
-            let rows = store.scan_keys(self.session, &conditions, BATCH_ROWS_MAX).await?;
-            ends.extend(rows.get(BATCH_ROWS_MAX - 1).map(|row| row[..length].to_vec()));
-            for row in rows.iter() {
-                partitions.extend(self.candidate(store, row)?);
+            let rows = if order == Order::Token {
+                let first = if after.1.is_empty() { *tokens.start() } else { after.0 };
+                store.scan_tokens(self.session, conditions, first..=*tokens.end(), &after.1, limit).await?
+            } else {
+                if !after.1.is_empty() {
+                    store.restrict_after(&mut conditions, 0, &after.1, false);
+                }
+                store.scan_keys(self.session, &conditions, limit).await?
+            };
+            for (at, row) in rows.iter().enumerate() {
+                let (partition, is_candidate) = self.partition_of(store, row)?;
+                ends.extend((at + 1 == limit).then(|| partition.clone()));
+                partitions.extend(is_candidate.then_some(partition));
             }
         }
         // Beyond the first end, the list would lack the partitions of one store.
-        let end = ends.into_iter().min_by(|a, b| table.rows.compare_keys(a, b));
+        let end = ends.into_iter().min_by(compare);
         if table.statics.is_some() {
-            partitions.retain(|own| end.as_ref().is_none_or(|end| table.rows.compare_keys(&own.1, end).is_le()));
-            partitions.sort_by(|a, b| table.rows.compare_keys(&a.1, &b.1));
+            partitions.retain(|own| end.as_ref().is_none_or(|end| compare(own, end).is_le()));
+            partitions.sort_by(compare);
         }
-        partitions.dedup_by(|a, b| table.rows.compare_keys(&a.1, &b.1).is_eq());
+        partitions.dedup_by(|a, b| compare(a, b).is_eq());
         Ok((partitions, end))
     }
 
@@ -175,19 +207,18 @@ impl<'a> Reader<'a> {
         Ok(if needs_statics { vec![statics] } else { vec![rows, statics] })
     }
 
-    /// Returns a row's partition, if it passes the filters on the partition key.
-    fn candidate(&self, store: &Store, row: &[Datum]) -> Result<Option<Partition>> {
+    /// Returns a row's partition, and whether it passes the filters on the partition key.
+    fn partition_of(&self, store: &Store, row: &[Datum]) -> Result<(Partition, bool)> {
         let columns = &self.table.columns[..self.table.partition_len];
         let key: Vec<Cell> = store.decode_key(row)?.into_iter().map(Cell::from).collect();
+        let values = key.iter().zip(columns).map(|(cell, column)| (&cell.value, &column.ty));
+        let partition = (token(values), row[..columns.len()].to_vec());
         for (filter, operand) in self.page.filters.iter().filter(|(own, _)| own.columns.end <= columns.len()) {
             if !filter.holds(operand, &Scope { row: &key, ..self.page.scope })? {
-                return Ok(None);
+                return Ok((partition, false));
             }
         }
-        Ok(Some((
-            token(key.iter().zip(columns).map(|(cell, column)| (&cell.value, &column.ty))),
-            row[..columns.len()].to_vec(),
-        )))
+        Ok((partition, true))
     }
 
     fn restricts_rows(&self) -> bool {

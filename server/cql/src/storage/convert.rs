@@ -6,6 +6,7 @@ use std::sync::Arc;
 use cairn_cql_protocol::value::json::{self, Dialect};
 use cairn_cql_protocol::value::{MILLIS_PER_DAY, text};
 use cairn_sql_types::datetime::{DATE_END, DATE_MIN, TIMESTAMP_END, TIMESTAMP_MIN};
+use cairn_sql_types::functions::cql::to_millis;
 use cairn_sql_types::packed::network::Address;
 use cairn_sql_types::{Array, Datum, TypeId};
 
@@ -79,8 +80,10 @@ fn to_micros(millis: i64) -> i64 {
     }
 }
 
-pub(super) fn to_millis(micros: i64) -> i64 {
-    if matches!(micros, i64::MIN | i64::MAX) { micros } else { micros.div_euclid(1000) + EPOCH_MILLIS }
+/// Returns whether SQL can compute the token of a partition key from a stored value of this type.
+pub(crate) fn has_sql_token(ty: &Type, stored: TypeId) -> bool {
+    let is_lossy = matches!(ty, Type::TinyInt | Type::Float | Type::Double | Type::Decimal | Type::VarInt | Type::Inet);
+    ty.is_native() && !is_lossy && sql_type(ty) == stored
 }
 
 /// Converts an operand of a comparison. A date or time outside SQL's range becomes an infinity.

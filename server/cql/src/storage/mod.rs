@@ -15,6 +15,8 @@ use std::ops::Range;
 
 use cairn_sql_access::{Rows, Session, Statement, quote_identifier};
 use cairn_sql_types::compare::compare;
+use cairn_sql_types::functions::cql::{DEADLINES, TOKEN};
+pub(crate) use cairn_sql_types::functions::cql::{EXPIRES, PURGE_AT};
 use cairn_sql_types::{Datum, TypeId};
 use rustc_hash::FxHashMap;
 
@@ -26,12 +28,6 @@ use crate::schema::{Column, Kind, Origin};
 use crate::sql::{Parameters, comma_list, qualified};
 use crate::{Result, Value};
 
-/// The last deadline in the row, at which SQL deletes it.
-pub(crate) const EXPIRES: &str = "cql$expires";
-/// The deadlines of the marker and the cells, unless all are the row's.
-const DEADLINES: &str = "cql$deadlines";
-/// The first deadline in the row, unless it is also the last.
-pub(crate) const PURGE_AT: &str = "cql$purge_at";
 pub(crate) const STATIC_SUFFIX: &str = "$static";
 const CACHED_STATEMENTS_MAX: usize = 256;
 
@@ -129,6 +125,15 @@ impl Store {
 
     pub(crate) fn key_fields(&self) -> &[Field] {
         &self.fields[..self.key.len()]
+    }
+
+    /// Returns the key of the token index: the token, and the partition key. `None` if SQL cannot compute the token.
+    pub(crate) fn token_order(&self) -> Option<(String, String)> {
+        let length = self.key.partition_point(|part| part.column.kind == Kind::PartitionKey);
+        let has_token =
+            self.key[..length].iter().all(|part| convert::has_sql_token(&part.column.ty, part.column.sql_type));
+        let key = field_list(&self.fields[..length]);
+        has_token.then(|| (format!("pg_catalog.{TOKEN}({key})"), key))
     }
 
     /// Returns the fields that are never null.

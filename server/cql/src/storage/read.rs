@@ -1,5 +1,7 @@
 //! Key ranges, and the statements that read them.
 
+use std::ops::RangeInclusive;
+
 use cairn_sql_access::{Rows, Session};
 use cairn_sql_types::{Datum, TypeId};
 
@@ -73,6 +75,33 @@ impl Store {
         let order = comma_list(self.key_fields().iter().map(|field| format!("{}{direction}", field.name)));
         let limit = conditions.parameters.add(TypeId::INT8, Datum::Int8(limit as i64));
         let sql = format!("{}{} ORDER BY {order} LIMIT {limit}", self.select, conditions.clause());
+        self.run(session, sql, &conditions.parameters).await
+    }
+
+    /// Like [`Self::scan_keys`], but in the order of the token index. With a partition key in `after`, which has the first
+    /// token, it starts after that partition.
+    pub(crate) async fn scan_tokens(
+        &self,
+        session: &mut Session,
+        mut conditions: Conditions,
+        tokens: RangeInclusive<i64>,
+        after: &[Datum],
+        limit: usize,
+    ) -> Result<Rows> {
+        let (token, key) = self.token_order().expect("the table has a token index");
+        let parameters = &mut conditions.parameters;
+        let [first, last, limit] =
+            [*tokens.start(), *tokens.end(), limit as i64].map(|own| parameters.add(TypeId::INT8, Datum::Int8(own)));
+        let after = comma_list(self.fields.iter().zip(after).map(|(field, own)| parameters.add(field.ty, own.clone())));
+        let start = if after.is_empty() {
+            format!("{token} >= {first}")
+        } else {
+            format!("({token}, {key}) > ({first}, {after})")
+        };
+        conditions.terms.extend([start, format!("{token} <= {last}")]);
+        let fields = field_list(self.identifying_fields());
+        let sql =
+            format!("SELECT {fields} FROM {}{} ORDER BY {token}, {key} LIMIT {limit}", self.name, conditions.clause());
         self.run(session, sql, &conditions.parameters).await
     }
 

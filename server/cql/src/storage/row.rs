@@ -3,10 +3,9 @@
 //! Each cell, and each element of a multi-cell column, has its own deadline. `INSERT` also writes a *row marker* with a
 //! deadline. A row exists while its marker or any cell does.
 
-use std::collections::BTreeMap;
-
+use cairn_cql_protocol::value::json::{self, Dialect};
 use cairn_sql_types::Datum;
-use serde::{Deserialize, Serialize};
+use cairn_sql_types::functions::cql::{StoredDeadlines, to_millis};
 
 use super::convert;
 use crate::schema::Column;
@@ -47,6 +46,21 @@ impl Cell {
 
     fn deadlines(&self) -> &[Deadline] {
         if self.deadlines.is_empty() { &[NEVER] } else { &self.deadlines }
+    }
+
+    /// Returns the JSON keys of the elements before the last deadline. `jsonb` stores them in another order.
+    fn json_keys(&self, ty: &Type) -> Vec<String> {
+        let count = self.deadlines().len() - 1;
+        match ty {
+            Type::Map(key, _) => {
+                self.value.entries().iter().take(count).map(|own| json::map_key(&own.0, key, Dialect::Stored)).collect()
+            }
+            Type::User(user) => {
+                let present = self.value.items().iter().zip(user.stored_names.iter()).filter(|own| own.0.is_present());
+                present.take(count).map(|own| own.1.clone()).collect()
+            }
+            _ => Vec::new(),
+        }
     }
 
     /// Returns the remaining seconds of a single cell, or null.
@@ -111,16 +125,6 @@ pub(crate) struct Row {
     pub(crate) cells: Vec<Cell>,
 }
 
-/// The deadlines of a row that has no marker, or whose parts expire at different times.
-#[derive(Default, Serialize, Deserialize)]
-#[serde(default)]
-struct StoredDeadlines {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    marker: Option<Deadline>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    cells: BTreeMap<String, Vec<Deadline>>,
-}
-
 pub(super) fn deadline_datum(deadline: Deadline) -> Datum {
     if deadline == NEVER { Datum::Null } else { convert::timestamp(deadline) }
 }
@@ -142,9 +146,8 @@ impl Row {
                 serde_json::from_str(json).map_err(|error| Error::Invalid(format!("Invalid stored TTL: {error}")))?,
             ),
             rest => {
-                let shared =
-                    if let [Datum::Timestamptz(micros), ..] = rest { convert::to_millis(*micros) } else { NEVER };
-                (shared, StoredDeadlines { marker: Some(shared), cells: BTreeMap::new() })
+                let shared = if let [Datum::Timestamptz(micros), ..] = rest { to_millis(*micros) } else { NEVER };
+                (shared, StoredDeadlines { marker: Some(shared), ..StoredDeadlines::default() })
             }
         };
         let mut cells = Vec::with_capacity(columns.len());
@@ -171,8 +174,10 @@ impl Row {
         }
         let expiring = present().filter(|(cell, _)| cell.deadlines() != [NEVER]);
         let cells = expiring.map(|(cell, column)| (column.name.clone(), cell.deadlines.clone())).collect();
+        let mixed = present().filter(|(cell, _)| cell.deadlines.len() > 1);
+        let keys = mixed.map(|(cell, column)| (column.name.clone(), cell.json_keys(&column.ty))).collect();
         let json =
-            serde_json::to_string(&StoredDeadlines { marker: self.marker, cells }).expect("the keys are strings");
+            serde_json::to_string(&StoredDeadlines { marker: self.marker, cells, keys }).expect("the keys are strings");
         [deadline_datum(last), Datum::text(json), deadline_datum(if first < last { first } else { NEVER })]
     }
 }

@@ -43,10 +43,10 @@ impl Write {
             is_insert,
             effect,
         };
-        own.check_restrictions().map(|()| own)
+        own.check_restrictions(matches!(write.action, Action::Delete(_))).map(|()| own)
     }
 
-    fn check_restrictions(&self) -> Result<()> {
+    fn check_restrictions(&self, is_delete: bool) -> Result<()> {
         let (table, restrictions) = (&self.table, &self.restrictions);
         let is_static = |column: usize| table.columns[column].kind == Kind::Static;
         let tests_statics = self.condition.as_ref().map(|condition| match condition {
@@ -62,7 +62,9 @@ impl Write {
             }
         };
         let needed = if allows_prefix && tests_statics != Some(false) { table.partition_len } else { table.key_len };
-        if restrictions.prefix_len < needed {
+        if is_delete && !allows_prefix && (table.partition_len..needed).contains(&restrictions.prefix_len) {
+            invalid!("Range deletions are not supported for specific columns");
+        } else if restrictions.prefix_len < needed {
             let is_fixed = |at: &usize| {
                 restrictions
                     .all()

@@ -13,6 +13,7 @@ use cairn_sql_types::{SqlError, SqlState, Type};
 
 use super::references::{Meaning, record_column, record_name};
 use super::{Binder, Clause, error_at};
+use crate::bind::row_security::cell_expiry::masked_column;
 use crate::tree::{AggregateCall, CteId, Expr, RelId, WindowCall};
 use crate::variables::ambiguous as ambiguous_variable;
 use cairn_sql_parser::ast::{self, Name, display};
@@ -234,6 +235,7 @@ pub(super) fn record_column_use(binder: &mut Binder<'_>, found: &FoundColumn, po
         }
     }
     let level = &mut binder.levels[found.level];
+    let columns = masked_column(&found.column.expr).map_or(columns, Expr::columns);
     level.uses.extend(columns.iter().map(|(rel, column, _)| (*rel, *column, pos)));
     level.sources.extend(found.column.source);
 }

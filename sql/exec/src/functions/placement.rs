@@ -4,7 +4,8 @@
 const FAMILIES: [&str; 4] = ["pg_", "cairn_", "lo_", "txid_"];
 
 /// The members that need only the session and the catalog, by prefix.
-const EXCEPTIONS: [&str; 18] = [
+const EXCEPTIONS: [&str; 19] = [
+    "cairn_cql_",
     "cairn_implicit_collation",
     "cairn_json_agg_rows",
     "cairn_named_row",

@@ -15,6 +15,8 @@ pub mod array;
 mod bool;
 mod call;
 pub mod comparison;
+#[doc(hidden)]
+pub mod cql;
 mod datetime;
 pub(crate) mod declare;
 pub mod domain;

@@ -15,6 +15,7 @@ pub(super) fn families() -> impl Iterator<Item = &'static [Function]> {
     let single = [
         crate::casts::FUNCTIONS,
         super::bool::FUNCTIONS,
+        super::cql::FUNCTIONS,
         super::extension::FUNCTIONS,
         super::enums::FUNCTIONS,
         super::hash::FUNCTIONS,

@@ -26,10 +26,12 @@ pub fn print(value: &Value, ty: &Type, dialect: Dialect) -> String {
         (_, Type::Tuple(fields)) => {
             list(value.items().iter().zip(fields.iter()).map(|(item, ty)| print(item, ty, dialect)).collect())
         }
-        (_, Type::Map(key_type, value_type)) => object(value.entries().iter().map(|(key, value)| {
-            let key = if key_type.is_native() { native(key, key_type, dialect) } else { print(key, key_type, dialect) };
-            (key, print(value, value_type, dialect))
-        })),
+        (_, Type::Map(key_type, value_type)) => object(
+            value
+                .entries()
+                .iter()
+                .map(|(key, value)| (map_key(key, key_type, dialect), print(value, value_type, dialect))),
+        ),
         (_, Type::User(user)) => object(value.items().iter().enumerate().map(|(at, item)| {
             let key = match dialect {
                 Dialect::Client => name_to_key(&user.field_names[at]),
@@ -44,6 +46,12 @@ pub fn print(value: &Value, ty: &Type, dialect: Dialect) -> String {
         _ if ty.is_number() || *ty == Type::Boolean => text::print(value, ty),
         _ => Json::from(native(value, ty, dialect)).to_string(),
     }
+}
+
+/// Returns the key of a map's entry in a JSON object.
+#[doc(hidden)]
+pub fn map_key(key: &Value, ty: &Type, dialect: Dialect) -> String {
+    if ty.is_native() { native(key, ty, dialect) } else { print(key, ty, dialect) }
 }
 
 fn is_special(number: f64) -> bool {

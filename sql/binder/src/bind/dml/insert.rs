@@ -12,6 +12,7 @@ use super::{bind_returning, table_column};
 use crate::bind::defaults::{bind_checks, column_default};
 use crate::bind::expr::bind_expr;
 use crate::bind::expr::coerce::{LocatedExpr, coerce_for_assignment};
+use crate::bind::row_security::cell_expiry::assign_deadlines;
 
 use crate::bind::query::cte::bind_with;
 use crate::bind::query::setop::{coerce_columns, target_pos};
@@ -63,7 +64,7 @@ fn bind_insert_in_level(binder: &mut Binder<'_>, syntax: &ast::Insert) -> Result
     let mut checks = bind_checks(binder, &table, rel)?;
     let alias = syntax.alias.as_ref().map(|name| ast::Alias { name: name.clone(), columns: Vec::new() });
     let scope = written.scope(binder, alias.as_ref())?;
-    let on_conflict = match &syntax.on_conflict {
+    let mut on_conflict = match &syntax.on_conflict {
         Some(conflict) => Some(bind_on_conflict(binder, conflict, &written.names, &scope)?),
         None => None,
     };
@@ -74,8 +75,9 @@ fn bind_insert_in_level(binder: &mut Binder<'_>, syntax: &ast::Insert) -> Result
     binder.conflict_rel = outer;
     let (returning, returning_columns) = returned?;
     let mut rels = vec![rel];
-    if let Some(OnConflict { action: ConflictAction::Update { excluded, assignments, .. }, .. }) = &on_conflict {
+    if let Some(OnConflict { action: ConflictAction::Update { excluded, assignments, .. }, .. }) = &mut on_conflict {
         written.access.check_written(binder, Privileges::UPDATE, assignments.iter().map(|(column, _)| *column))?;
+        assign_deadlines(binder, &table, rel, assignments);
         rels.push(*excluded);
     }
     let arbiter = on_conflict.as_ref().and_then(|conflict| conflict.arbiter).map(|index| index_columns(&table, index));

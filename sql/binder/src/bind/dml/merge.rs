@@ -18,6 +18,7 @@ use crate::bind::from::{bind_from, check_duplicate_names, table_scope};
 use crate::bind::namespace::resolve_relation;
 use crate::bind::query::cte::bind_with;
 use crate::bind::rewrite::late_calls::{extract_inputs, is_order_sensitive};
+use crate::bind::row_security::cell_expiry::{assign_deadlines, mask_scope};
 use crate::bind::row_security::reads::{secure_from, unsupported_row_id};
 use crate::bind::scope::ScopeItem;
 use crate::bind::{Binder, Clause};
@@ -63,7 +64,7 @@ fn bind_merge_in_level(binder: &mut Binder<'_>, syntax: &ast::Merge) -> Result<M
     let access = TargetAccess::of_table(binder, &table)?;
     let rel = binder.new_rel();
     let alias = syntax.alias.as_ref().map(|name| Alias { name: name.clone(), columns: Vec::new() });
-    let target = table_scope(binder, &table, rel, alias.as_ref())?;
+    let target = mask_scope(binder, &table, table_scope(binder, &table, rel, alias.as_ref())?);
     let mut from = bind_from(binder, std::slice::from_ref(&syntax.source))?;
     let mut source = from.pop().ok_or_else(|| SqlError::internal("MERGE has no source"))?;
     if check_duplicate_names(std::slice::from_ref(&target), &binder.level().items).is_err() {
@@ -78,12 +79,20 @@ fn bind_merge_in_level(binder: &mut Binder<'_>, syntax: &ast::Merge) -> Result<M
     let mut clauses = Vec::with_capacity(syntax.clauses.len());
     for clause in &syntax.clauses {
         set_clause_scope(binder, &target, &sources, clause.matched);
-        let clause = bind_merge_clause(binder, clause, &table)?;
+        let mut clause = bind_merge_clause(binder, clause, &table)?;
         if let MergeAction::Update(values) | MergeAction::Insert { values, .. } = &clause.action {
             let wanted = if clause.matched { Privileges::UPDATE } else { Privileges::INSERT };
             access.check_written(binder, wanted, values.columns.iter().map(|(column, _)| *column))?;
             let assigned = clause.matched.then(|| values.columns.iter().map(|(column, _)| *column).collect());
             binder.check_write_calls(&table, assigned)?;
+        }
+        if let MergeAction::Update(values) = &mut clause.action {
+            let assigned = values.columns.len();
+            assign_deadlines(binder, &table, rel, &mut values.columns);
+            for (_, value) in &mut values.columns[assigned..] {
+                let input = Expr::Column(values.rel, values.inputs.len(), value.ty());
+                values.inputs.push(std::mem::replace(value, input));
+            }
         }
         clauses.push(clause);
     }

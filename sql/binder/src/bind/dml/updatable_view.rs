@@ -25,6 +25,7 @@ use crate::bind::from::transition_table::find_transition_table;
 use crate::bind::from::view::{bind_view_item, bind_view_query};
 use crate::bind::from::{make_scope_item, table_scope};
 use crate::bind::namespace::resolve_relation;
+use crate::bind::row_security::cell_expiry::{mask_scope, unmasked};
 use crate::bind::row_security::reads::SelectPlace;
 use crate::bind::scope::{ScopeColumn, ScopeItem};
 use crate::security::restrict;
@@ -215,7 +216,11 @@ fn expand_updatable_view(
     let filter = filter.map(moved).transpose()?;
     let mut columns = Vec::with_capacity(targets.len());
     for (at, (value, (name, _))) in targets.into_iter().zip(&view.columns).enumerate() {
-        columns.push(ViewColumn { name: name.clone(), value: moved(value)?, source: (view.oid, at as i16 + 1) });
+        columns.push(ViewColumn {
+            name: name.clone(),
+            value: moved(unmasked(&value).clone())?,
+            source: (view.oid, at as i16 + 1),
+        });
     }
     let is_above_barrier = inner.as_ref().is_some_and(|(_, through)| through.is_barrier);
     let (mut checks, below, old_rows, access) = match inner {
@@ -367,14 +372,17 @@ fn conjunction(view: Option<Expr>, above: Option<Expr>, hidden: Option<RelId>) -
 impl WriteTarget {
     /// Returns the scope item through which the statement's expressions see the target row.
     pub(crate) fn scope(&self, binder: &Binder<'_>, alias: Option<&Alias>) -> Result<ScopeItem, SqlError> {
-        let Some(view) = &self.view else { return table_scope(binder, &self.table, self.rel, alias) };
+        let Some(view) = &self.view else {
+            return Ok(mask_scope(binder, &self.table, table_scope(binder, &self.table, self.rel, alias)?));
+        };
         let column = |column: &ViewColumn| ScopeColumn {
             name: column.name.clone(),
             expr: column.value.clone(),
             source: Some(column.source),
         };
         let columns = view.columns.iter().map(column).collect();
-        make_scope_item(binder, self.rel, &view.name, Some(view.schema), columns, alias)
+        let scope = make_scope_item(binder, self.rel, &view.name, Some(view.schema), columns, alias)?;
+        Ok(mask_scope(binder, &self.table, scope))
     }
 
     /// Combines the statement's condition with the view's.

@@ -17,6 +17,7 @@ use crate::bind::expr::once::{RECORD, field_of, rows_as_records};
 use crate::bind::from::nullable_rows::add_presence_columns;
 use crate::bind::query::cte::bind_with;
 use crate::bind::query::{QueryMode, bind_subquery};
+use crate::bind::row_security::cell_expiry::assign_deadlines;
 use crate::bind::row_security::reads::secure_from;
 use crate::bind::{Binder, Clause, error_at};
 use crate::tree::{Expr, Query, Subquery, Update};
@@ -39,11 +40,12 @@ fn bind_update_in_level(binder: &mut Binder<'_>, syntax: &ast::Update) -> Result
         };
         targets.iter().try_for_each(|target| written.check_column(&target.name, "update"))?;
     }
-    let assignments = bind_assignments(binder, &syntax.assignments, &written.names)?;
+    let mut assignments = bind_assignments(binder, &syntax.assignments, &written.names)?;
     written.access.check_written(binder, Privileges::UPDATE, assignments.iter().map(|(column, _)| *column))?;
     // `SET a[1] = 0` keeps the rest of the column, but does not read it for the client.
     let policies = written.access.check_read(binder, &[rel], &[])?;
     binder.check_write_calls(&table, Some(assignments.iter().map(|(column, _)| *column).collect()))?;
+    assign_deadlines(binder, &table, rel, &mut assignments);
     let mut checks = bind_checks(binder, &table, rel)?;
     checks.extend(written.view.into_iter().flat_map(|view| view.checks));
     add_presence_columns(binder, &mut others);

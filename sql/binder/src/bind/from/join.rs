@@ -10,6 +10,7 @@ use crate::bind::expr::coerce::{LocatedExpr, coerce_in_context, common_modifier}
 use crate::bind::expr::operator::make_operator;
 use crate::bind::expr::result_domain::common_domain;
 use crate::bind::expr::{all_of, bind_condition};
+use crate::bind::row_security::cell_expiry::unmasked;
 use crate::bind::scope::{ScopeColumn, ScopeItem};
 use crate::bind::{Binder, Clause};
 use crate::tree::{Expr, FromItem, JoinKind, RelId};
@@ -155,7 +156,7 @@ fn merged_column(
         _ => (coerce_in_context(binder, "JOIN/USING", place(left.expr.clone()), id)?, left.source),
     };
     let expr = if expr.ty() == ty { expr } else { Expr::Relabel(Box::new(expr), ty) };
-    let source = source.filter(|_| matches!(expr, Expr::Column(..)));
+    let source = source.filter(|_| matches!(unmasked(&expr), Expr::Column(..)));
     Ok(ScopeColumn { name: left.name, expr, source })
 }
 

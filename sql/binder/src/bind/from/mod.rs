@@ -28,6 +28,7 @@ use super::namespace::resolve_relation;
 use super::query::{QueryMode, bind_subquery};
 use super::scope::{CteState, ScopeColumn, ScopeItem};
 use super::{Binder, error_at};
+use crate::bind::row_security::cell_expiry::mask_scope;
 use crate::tree::{Expr, FromItem, OutputColumn, RelId};
 use cairn_sql_parser::ast::{self, Alias, ObjectName, TableRef, TableRefKind};
 
@@ -208,7 +209,7 @@ fn bind_table_item(
     }
     binder.record_table_use(table.oid, false);
     let rel = binder.new_rel();
-    let scope = table_scope(binder, table, rel, alias)?;
+    let scope = mask_scope(binder, table, table_scope(binder, table, rel, alias)?);
     let shown = scope.name.clone().unwrap_or_else(|| table.name.clone());
     Ok((FromItem::Table { rel, table: table.clone(), alias: shown }, scope))
 }

@@ -11,6 +11,7 @@ use super::order::{check_groupable, named_target, position_target};
 use super::select::TargetEntry;
 use crate::bind::expr::bind_value;
 use crate::bind::expr::collation::expr_collation;
+use crate::bind::row_security::cell_expiry::{masked_column, unmasked};
 use crate::bind::scope::find_unqualified;
 use crate::bind::{Binder, Clause, error_at};
 use crate::tree::{Expr, ExprSort, FrameBound, FromItem, Grouping, RelId, Select};
@@ -265,6 +266,8 @@ impl GroupRewriter<'_, '_> {
         {
             return Ok(group_reference(index, &expr));
         }
+        // The error for an ungrouped mask must name its own column.
+        masked_column(&expr).map(|stored| self.rewritten(stored.clone())).transpose()?;
         match &expr {
             Expr::Column(rel, column, ty) if self.rels.contains(rel) => {
                 let index =
@@ -301,6 +304,15 @@ impl GroupRewriter<'_, '_> {
         }
         match self.dependent_key(rel, column, ty)? {
             Some(_) => Ok(()),
+            None if self
+                .grouping
+                .keys
+                .iter()
+                .any(|key| masked_column(key).is_some() && key.columns().contains(&(rel, column, ty))) =>
+            {
+                Err(SqlError::unsupported("a subquery that uses a grouped column of a CQL table")
+                    .hint("Group the rows in a subquery in FROM."))
+            }
             None => Err(self.ungrouped(rel, column, true)),
         }
     }
@@ -355,7 +367,7 @@ impl GroupRewriter<'_, '_> {
             let column = item
                 .columns
                 .iter()
-                .find(|known| matches!(&known.expr, Expr::Column(r, c, _) if *r == rel && *c == column))?;
+                .find(|known| matches!(unmasked(&known.expr), Expr::Column(r, c, _) if *r == rel && *c == column))?;
             Some(match &item.name {
                 Some(item) => format!("{item}.{}", column.name),
                 None => column.name.to_string(),

@@ -13,6 +13,7 @@ use crate::bind::expr::user_types::expand_attributes;
 use crate::bind::expr::{bind_expr, bind_value};
 use crate::bind::references::qualifier_of;
 use crate::bind::routine::body::bind_parameter_ref;
+use crate::bind::row_security::cell_expiry::unmasked;
 use crate::bind::scope::{FoundColumn, ScopeColumn, find_item, find_unqualified, record_column_use};
 use crate::bind::stored_text::{rewrite_row_expansion, tokens_from};
 use crate::bind::{Binder, error_at};
@@ -166,10 +167,10 @@ fn rewrite_star(binder: &mut Binder<'_>, parts: &[Name], columns: &[ItemColumn],
 
 /// Returns the relation and attribute number of a plain column reference, for RowDescription.
 fn source_of(binder: &Binder<'_>, expr: &Expr) -> Option<(Oid, i16)> {
-    let Expr::Column(rel, column, _) = expr else { return None };
+    let Expr::Column(rel, column, _) = unmasked(expr) else { return None };
     let mut columns = binder.levels.iter().flat_map(|level| &level.items).flat_map(|item| &item.columns);
     columns
-        .find(|known| matches!(&known.expr, Expr::Column(r, c, _) if r == rel && c == column))
+        .find(|known| matches!(unmasked(&known.expr), Expr::Column(r, c, _) if r == rel && c == column))
         .and_then(|known| known.source)
 }
 

@@ -9,6 +9,7 @@
 //! The policies that apply are those of the role whose privileges are checked, which for a table in a view is the
 //! view's owner. Constraints and referential actions do not pass through the binder, so they see all rows.
 
+pub(super) mod cell_expiry;
 mod expiry;
 pub(super) mod reads;
 pub(super) mod writes;
@@ -94,6 +95,7 @@ impl SecuredTable {
 
     /// Restricts a condition to the visible rows of `rel`. Only policies need a guard, which may prevent an index scan.
     fn restrict(&self, filter: Option<Expr>, visible: Expr, rel: RelId) -> Expr {
+        let filter = filter.map(|filter| cell_expiry::add_index_conditions(&self.table, rel, filter));
         match self.policies {
             Some(_) => restrict(filter, visible, rel),
             None => all_of(std::iter::once(visible).chain(filter).collect()),

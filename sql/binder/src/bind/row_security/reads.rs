@@ -9,7 +9,7 @@ use cairn_sql_catalog::policy::PolicyCommand;
 use cairn_sql_catalog::schema::{Table, TableKey};
 use cairn_sql_types::{Datum, SqlError};
 
-use super::{SecuredTable, guard_condition, restrict};
+use super::{SecuredTable, cell_expiry, guard_condition, restrict};
 use crate::bind::Binder;
 use crate::key_query::ROW_ID_TYPE;
 use crate::partition::PARTITION_OID_COLUMN;
@@ -96,6 +96,9 @@ fn secure_items(
 ) -> Result<bool, SqlError> {
     if binder.row_security.reads.is_empty() {
         return Ok(false);
+    }
+    for read in binder.row_security.reads.iter().filter(|read| read.is_pending) {
+        from.iter_mut().for_each(|item| cell_expiry::add_join_conditions(&read.table.table, read.rel, item));
     }
     let mut items = Vec::new();
     from.iter_mut().for_each(|item| collect_items(item, false, &mut items));
