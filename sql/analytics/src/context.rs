@@ -15,6 +15,7 @@ use cairn_txn::SnapshotView;
 use rustc_hash::FxHashMap;
 
 use crate::column_cache::ColumnCache;
+use crate::distributed::RemoteSelectivities;
 use crate::instrument::Measured;
 use crate::leaf::SystemRowCache;
 use crate::parallel::Threads;
@@ -48,6 +49,7 @@ pub(crate) struct Run {
     pub(crate) stop: Arc<AtomicBool>,
     /// The estimated rows of the tables that the workers of a distributed query scan.
     pub(crate) remote_rows: FxHashMap<Oid, u64>,
+    pub(crate) remote_selectivities: RemoteSelectivities,
 }
 
 impl Run {
@@ -71,6 +73,7 @@ impl Run {
             cancel: Arc::default(),
             stop: Arc::default(),
             remote_rows: FxHashMap::default(),
+            remote_selectivities: RemoteSelectivities::default(),
         }
     }
 

@@ -337,6 +337,7 @@ impl Analytics {
             cancel: input.cancel,
             stop: Arc::default(),
             remote_rows: Default::default(),
+            remote_selectivities: Default::default(),
         }
     }
 

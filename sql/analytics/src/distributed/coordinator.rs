@@ -22,7 +22,7 @@ use super::fragment::STAGE_LABEL;
 use super::network::{self, Network};
 use super::stage::{BoundaryExec, Receiver, Recorder};
 use super::worker::StageCodec;
-use super::{Cluster, Plan, WorkerInfo, WorkerReport, planner};
+use super::{Cluster, Plan, RemoteSelectivities, WorkerInfo, WorkerReport, planner};
 use crate::budget::RoleCharge;
 use crate::build_side::ChooseBuildSide;
 use crate::context::Run;
@@ -43,7 +43,12 @@ impl Analytics {
         input: Input,
         quota: MemoryQuota,
     ) -> Rows {
-        let run = Arc::new(Run { remote_rows: cluster.rows(), cache: None, ..self.new_run(input) });
+        let run = Arc::new(Run {
+            remote_rows: cluster.rows(),
+            remote_selectivities: RemoteSelectivities::new(cluster.tables.clone()),
+            cache: None,
+            ..self.new_run(input)
+        });
         let (sender, batches) = mpsc::channel(BATCHES_AHEAD);
         let rows = Rows { batches, ended: false, _stop: StopOnDrop(run.stop.clone()) };
         let (resources, network, refused) = (self.resources.clone(), self.peers.network.get().cloned(), sender.clone());
@@ -100,7 +105,12 @@ impl Coordinator {
                 .with_physical_optimizer_rules(vec![Arc::new(ChooseBuildSide)])
                 .build();
             let (plan, types) = run::plan(&self.query, run, &serial, mode)?;
-            let plan = run::physical_plan(&plan, &serial).await?;
+            let mut plan = run::physical_plan(&plan, &serial).await?;
+            if let Some(network) = &self.network
+                && run.remote_selectivities.fetch(&**network, &self.cluster.workers).await
+            {
+                plan = run::physical_plan(&run::plan(&self.query, run, &serial, mode)?.0, &serial).await?;
+            }
             Ok((planner::distribute(&plan, &self.cluster, run, &session, &receiver).map_err(unwrap)?, types))
         };
         let ((plan, gathers), types) = checkpoints::guarded(run, planning).await?;

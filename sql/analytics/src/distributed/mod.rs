@@ -13,7 +13,7 @@
 //! has returned its [`WorkerReport`].
 //!
 //! Reading order: `planner`, `fragment`, `join` and `partitioning`; `operator`, `functions` and `expression`
-//! (serialization); `stage`, `worker`, `coordinator` and `network`.
+//! (serialization); `stage`, `worker`, `coordinator`, `selectivity` and `network`.
 
 mod coordinator;
 mod expression;
@@ -24,6 +24,7 @@ mod network;
 mod operator;
 mod partitioning;
 mod planner;
+mod selectivity;
 mod stage;
 mod worker;
 
@@ -39,6 +40,7 @@ use serde::{Deserialize, Serialize};
 pub use self::coordinator::add_traffic;
 pub(crate) use self::network::Peers;
 pub use self::network::{Connecting, Connection, Network};
+pub(crate) use self::selectivity::RemoteSelectivities;
 pub(crate) use self::stage::BoundaryExec;
 pub use self::stage::Recorder;
 

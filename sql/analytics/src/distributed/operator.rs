@@ -20,7 +20,7 @@ use crate::append::AppendExec;
 use crate::context::Run;
 use crate::error::unwrap;
 use crate::leaf::condition::Condition;
-use crate::leaf::source::Source;
+use crate::leaf::source::{ScanSpec, Source};
 use crate::leaf::{Leaf, LeafExec};
 
 /// An operator with its inputs.
@@ -80,11 +80,22 @@ enum ScanSource {
 impl Scan {
     /// Serializes a scan of VALUES or of one of `tables`. Raises 0A000 if a worker cannot run it.
     pub(super) fn encode(leaf: &LeafExec, tables: &[Arc<Table>], run: &Run) -> Result<Self, SqlError> {
-        let spec = &leaf.wanted;
+        let (spec, schema) = (&leaf.wanted, leaf.schema());
+        let output = spec.columns.iter().zip(schema.fields()).map(|(at, field)| (*at, field.name().clone())).collect();
+        Ok(Self { output, ..Self::without_output(&leaf.source, spec, tables, run)? })
+    }
+
+    /// Like [`Self::encode`], for a scan that returns no columns.
+    pub(super) fn without_output(
+        source: &Source,
+        spec: &ScanSpec,
+        tables: &[Arc<Table>],
+        run: &Run,
+    ) -> Result<Self, SqlError> {
         let used = spec.columns.iter().zip(&spec.types).chain(spec.tested.iter().zip(&spec.tested_types));
         let types: BTreeMap<usize, TypeId> = used.map(|(column, ty)| (*column, *ty)).collect();
         types.values().copied().try_for_each(check_type)?;
-        let source = match &leaf.source {
+        let source = match source {
             Source::Table(table) => {
                 let position = tables.iter().position(|known| known.oid == table.oid);
                 let names = types.keys().map(|at| Some((*at, table.columns.get(*at)?.name.to_string())));
@@ -99,10 +110,9 @@ impl Scan {
             }
             Source::System(_) | Source::Sequence(_) | Source::File(_) => return Err(not_distributable("this scan")),
         };
-        let schema = leaf.schema();
-        let output = spec.columns.iter().zip(schema.fields()).map(|(at, field)| (*at, field.name().clone())).collect();
         let conditions = spec.conditions.iter().map(|condition| Expression::encode(&condition.tree, run));
-        Ok(Self { source, types, output, conditions: conditions.collect::<Result<_, _>>()?, limit: spec.limit })
+        let conditions = conditions.collect::<Result<_, _>>()?;
+        Ok(Self { source, types, output: Vec::new(), conditions, limit: spec.limit })
     }
 
     /// Plans the scan with the worker's own indexes. A table is `None` if the worker has none of the query's rows.

@@ -14,7 +14,7 @@ use datafusion::physical_plan::{SendableRecordBatchStream, replace_children_if_n
 use datafusion_distributed::{DistributedExt, DistributedTaskContext, Worker, WorkerQueryContext};
 use datafusion_proto::bytes::physical_plan_from_bytes_with_extension_codec;
 use datafusion_proto::physical_plan::{PhysicalExtensionCodec, PhysicalProtoConverterExtension};
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use rustc_hash::FxHashMap;
 use tokio::sync::{SetOnce, mpsc};
 
@@ -22,7 +22,7 @@ use super::functions::FunctionCodec;
 use super::network::{self, Network};
 use super::operator::{Node, Operator};
 use super::stage::{BoundaryExec, Receiver, Recorder, optimize};
-use super::{Plan, WorkerOptions, from_bytes, invalid_plan};
+use super::{Plan, WorkerOptions, from_bytes, invalid_plan, selectivity};
 use crate::append::AppendExec;
 use crate::budget::RoleCharge;
 use crate::error::wrap;
@@ -47,6 +47,7 @@ impl Analytics {
     ) -> Rows {
         let (run, resources) = (Arc::new(self.new_run(input)), self.resources.clone());
         let (network, connections) = (self.peers.network.get().cloned(), self.peers.listen(id));
+        let requests = self.peers.listen(selectivity::listener_of(id));
         let (sender, batches) = mpsc::channel(1);
         let rows = Rows { batches, ended: false, _stop: StopOnDrop(run.stop.clone()) };
         let own = recorder.clone();
@@ -66,7 +67,9 @@ impl Analytics {
                     failed: Arc::default(),
                 });
                 let worker = library_worker(&tasks, id, network)?;
-                network::serve(Worker::clone(&worker), connections).await
+                // If this request fails, the coordinator uses default selectivities.
+                let sampling = selectivity::serve(requests, &tasks.tables, &tasks.codec.run).map(Ok);
+                tokio::try_join!(network::serve(Worker::clone(&worker), connections), sampling)
             };
             tokio::select! {
                 () = sender.closed() => {}
