@@ -9,7 +9,7 @@ use std::sync::Arc;
 use cairn_sql_binder::tree::Statement;
 use cairn_sql_binder::utility::Utility;
 use cairn_sql_distributed::participant::savepoints::roll_back_participants;
-use cairn_sql_distributed::query::admission::{Admission, admission, count_requests, shard_of};
+use cairn_sql_distributed::query::admission::{Admission, admission, copy_locks, count_requests, shard_of};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, NullClient};
 use cairn_sql_exec::execute::output;
@@ -155,8 +155,10 @@ fn admit(
     if is_refused || movement(backend).history.failed_text.take_if(|text| *text == prepared.text).is_some() {
         return Err(Failure::Move);
     }
-    if matches!(utility_of(prepared), Some(Utility::Copy(_))) && !backend.is_failed() {
+    if let Some(Utility::Copy(copy)) = utility_of(prepared).filter(|_| !backend.is_failed()) {
         table_locks::lock_statement(backend, prepared)?;
+        let locks = copy_locks(&backend.catalog(), copy);
+        table_locks::list(backend, locks.into_iter())?;
         // COPY cannot be repeated, so the session must not follow the statements of its triggers.
         movement(backend).progress.has_followed = true;
     }

@@ -10,8 +10,8 @@ fn cpu_ticks(server: &Server) -> u64 {
     stat.split(' ').skip(13).take(2).map(|ticks| ticks.parse::<u64>().expect("a number")).sum()
 }
 
-#[test]
-fn routines_run_on_the_compute_instance() {
+/// Starts a catalog instance, two shards and a compute instance, in this order.
+fn start() -> Cluster {
     let mut cluster = Cluster::start_with(
         1,
         &[("cluster.tier.hot.replication_factor", "1"), ("cluster.tier.compute.bucket_count", "0")],
@@ -20,6 +20,38 @@ fn routines_run_on_the_compute_instance() {
     let mut instance = cluster.another(1);
     instance.set_parameter("instance.tier", "compute");
     cluster.admit(instance);
+    cluster
+}
+
+#[test]
+fn copy_checks_constraints_and_fires_triggers_after_unrelated_ddl() {
+    let cluster = start();
+    let mut admin = cluster.connect(0);
+    create_bank(&mut admin, "hot");
+    admin.ok("create table card (id int primary key, owner int references account, code text unique)
+                  distributed by (id) in tier hot;
+              create table issued (id int primary key) distributed by (id) in tier hot;
+              create function issue() returns trigger language plpgsql as
+                  $$ begin insert into issued values (new.id); return null; end $$;
+              create trigger issue after insert on card for each row execute function issue()");
+    let mut client = cluster.connect_accepted(3);
+    let handovers = "select sum(handovers) from cairn_stat_shards";
+    eventually(60, "the compute instance runs the COPY", || {
+        admin.ok("delete from card; delete from issued");
+        let before = admin.ok(handovers).text();
+        client.ask("copy card from stdin");
+        client.read().expect("CopyInResponse");
+        admin.ok("drop table if exists unrelated; create table unrelated ()");
+        client.send(b'd', b"1\t7\ta\n2\t8\tb\n").and_then(|()| client.send(b'c', b"")).expect("the rows are sent");
+        let outcome = client.outcome();
+        assert_eq!(admin.ok("select count(*) from card join issued using (id)").value(), "2", "{outcome}");
+        admin.ok(handovers).text() == before
+    });
+}
+
+#[test]
+fn routines_run_on_the_compute_instance() {
+    let cluster = start();
     let mut admin = cluster.connect(0);
     create_bank(&mut admin, "hot");
     admin.ok("create function score(key int) returns bigint language plpgsql as $$
