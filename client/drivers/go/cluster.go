@@ -5,6 +5,7 @@ package cairn
 
 import (
 	"context"
+	"database/sql/driver"
 	"errors"
 	"fmt"
 	"net"
@@ -20,6 +21,7 @@ import (
 const (
 	refreshInterval = time.Second
 	attemptTimeout  = 5 * time.Second
+	queryTimeout    = 10 * time.Second
 	retryInterval   = 100 * time.Millisecond
 	mapQuery        = `SELECT array_agg(last_bucket ORDER BY last_bucket),
 		array_agg(coalesce(pg_address, '') ORDER BY last_bucket), key_encodings, version
@@ -45,6 +47,9 @@ type Cluster struct {
 	lock  sync.Mutex
 	pools map[string]*pgxpool.Pool
 	maps  map[string]*shardMap
+
+	mapSources []*pgxpool.Pool // the seeds and every known leader
+	mapSource  int             // the position of the one in use
 }
 
 // Connect opens a cluster. The hosts of config are asked for the map, and its other settings apply to every pool.
@@ -55,18 +60,31 @@ func Connect(ctx context.Context, config *pgxpool.Config) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Cluster{seeds: seeds, pools: map[string]*pgxpool.Pool{}, maps: map[string]*shardMap{}}, nil
+	return &Cluster{
+		seeds:      seeds,
+		pools:      map[string]*pgxpool.Pool{},
+		maps:       map[string]*shardMap{},
+		mapSources: []*pgxpool.Pool{seeds},
+	}, nil
 }
 
 // Connection lends a connection to the key's owner, which the caller must release. It waits for a leader until ctx ends.
 func (c *Cluster) Connection(ctx context.Context, table string, key ...any) (*pgxpool.Conn, error) {
 	texts := make([]string, len(key))
 	for i, value := range key {
+		// This resolves pointers, named types and driver.Valuer.
+		if _, isInterval := value.(time.Duration); !isInterval {
+			if plain, err := driver.DefaultParameterConverter.ConvertValue(value); err == nil {
+				value = plain
+			}
+		}
 		switch value := value.(type) {
 		case nil:
 			return nil, errors.New("cairn: a key value is nil")
 		case []byte:
 			texts[i] = fmt.Sprintf(`\x%x`, value)
+		case [16]byte:
+			texts[i] = fmt.Sprintf("%x", value)
 		case time.Time:
 			texts[i] = value.Format(time.RFC3339Nano)
 		default:
@@ -112,18 +130,18 @@ func (c *Cluster) acquire(ctx context.Context, table string, key []string) (*pgx
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
-	defer cancel()
 	bucket, ok := Bucket(shards.encodings, key)
 	if !ok && len(shards.encodings) > 0 {
 		query, values := "SELECT coalesce(cairn_bucket($1::text::regclass", []any{table}
 		for i, value := range key {
 			query, values = fmt.Sprintf("%s, $%d::text", query, i+2), append(values, value)
 		}
-		if err := c.seeds.QueryRow(ctx, query+"), 0)", values...).Scan(&bucket); err != nil {
+		if err := c.query(ctx, query+"), 0)", values, &bucket); err != nil {
 			return nil, err
 		}
 	}
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	defer cancel()
 	var connection *pgxpool.Conn
 	pool, err := c.pool(ctx, shards.addresses[sort.SearchInts(shards.lastBuckets, bucket)])
 	if err == nil {
@@ -156,18 +174,38 @@ func (c *Cluster) shardMap(ctx context.Context, table string) (*shardMap, error)
 		defer func() { old.fetchedAt = time.Now() }()
 	}
 	shards := &shardMap{}
-	row := c.seeds.QueryRow(ctx, mapQuery, table)
-	if err := row.Scan(&shards.lastBuckets, &shards.addresses, &shards.encodings, &shards.version); err != nil {
+	err := c.query(ctx, mapQuery, []any{table}, &shards.lastBuckets, &shards.addresses, &shards.encodings, &shards.version)
+	if err != nil {
 		if old != nil && isTransient(err) {
 			return old, nil
 		}
 		return nil, err
+	}
+	for _, address := range shards.addresses {
+		// An error concerns only this leader's keys, and acquire reports it.
+		_, _ = c.pool(ctx, address)
 	}
 	shards.fetchedAt = time.Now()
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	c.maps[table] = shards
 	return shards, nil
+}
+
+// query runs a query about the map. After a failure, the next query uses another pool.
+func (c *Cluster) query(ctx context.Context, text string, values []any, columns ...any) error {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	c.lock.Lock()
+	source, pool := c.mapSource, c.mapSources[c.mapSource]
+	c.lock.Unlock()
+	err := pool.QueryRow(ctx, text, values...).Scan(columns...)
+	if err != nil && isTransient(err) {
+		c.lock.Lock()
+		c.mapSource = (source + 1) % len(c.mapSources)
+		c.lock.Unlock()
+	}
+	return err
 }
 
 func (c *Cluster) pool(ctx context.Context, address string) (*pgxpool.Pool, error) {
@@ -190,6 +228,7 @@ func (c *Cluster) pool(ctx context.Context, address string) (*pgxpool.Pool, erro
 	pool, err := pgxpool.ConnectConfig(ctx, config)
 	if err == nil {
 		c.pools[address] = pool
+		c.mapSources = append(c.mapSources, pool)
 	}
 	return pool, err
 }

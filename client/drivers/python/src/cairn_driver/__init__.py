@@ -3,17 +3,19 @@
 Any instance runs any statement, so a stale map costs only time.
 """
 
+import socket
 import threading
 import time
 import uuid
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import Any, Self
 
 import google_crc32c
 import psycopg
+from psycopg.adapt import PyFormat, Transformer
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from psycopg_pool import ConnectionPool, PoolClosed
 
@@ -22,6 +24,7 @@ __all__ = ["Cluster", "bucket"]
 _BUCKETS = 3000
 _REFRESH_SECONDS = 1.0
 _ATTEMPT_SECONDS = 2.0
+_QUERY_SECONDS = 10.0
 _RETRY_SECONDS = 0.1
 _MAP = "SELECT last_bucket, pg_address, key_encodings, version FROM cairn_shard_map(%s::text::regclass) ORDER BY 1"
 
@@ -45,6 +48,36 @@ def _encode(encoding: str, value: str) -> bytes:
         case "uuid":
             return uuid.UUID(value).bytes
     raise ValueError(encoding)
+
+
+def _text(value: object) -> str:
+    """Returns a key value as psycopg would send it."""
+    if value is None:
+        raise ValueError("a key value is None")
+    if isinstance(value, bytes | bytearray | memoryview):
+        return "\\x" + value.hex()
+    try:
+        return bytes(Transformer().get_dumper(value, PyFormat.TEXT).dump(value) or b"").decode()
+    except psycopg.ProgrammingError:
+        return str(value)
+
+
+@contextmanager
+def _network_timeout(connection: psycopg.Connection[Any], seconds: float) -> Iterator[None]:
+    """Breaks the connection if the block takes too long. A frozen server would ignore a cancel request."""
+    with socket.socket(fileno=socket.dup(connection.fileno())) as duplicate:
+
+        def disconnect() -> None:
+            with suppress(OSError):
+                duplicate.shutdown(socket.SHUT_RDWR)
+
+        timer = threading.Timer(seconds, disconnect)
+        timer.start()
+        try:
+            yield
+        finally:
+            timer.cancel()
+            timer.join()
 
 
 @dataclass
@@ -74,6 +107,7 @@ class Cluster:
         self._pool_options: dict[str, Any] = {"min_size": 0, "max_size": 10, **pool_options}
         self._pools: dict[str | None, ConnectionPool[Any]] = {}
         self._maps: dict[str, _ShardMap] = {}
+        self._map_source: str | None = None
         self._lock = threading.Lock()
         self._is_closed = False
         # A pool would report a wrong password only as a timeout.
@@ -82,9 +116,7 @@ class Cluster:
     @contextmanager
     def connection(self, table: str, *key: object) -> Iterator[psycopg.Connection[Any]]:
         """Lends a connection to the key's owner. Commits when the block ends, or rolls back after an exception."""
-        if any(value is None for value in key):
-            raise ValueError("a key value is None")
-        texts = ["\\x" + value.hex() if isinstance(value, bytes) else str(value) for value in key]
+        texts = [_text(value) for value in key]
         deadline = time.monotonic() + self._timeout
         while True:
             try:
@@ -148,12 +180,27 @@ class Cluster:
         finally:
             if old:
                 old.fetched_at = time.monotonic()
+        for address in addresses:
+            self._pool(address)
         self._maps[table] = _ShardMap(list(last_buckets), list(addresses), encodings[0], versions[0], time.monotonic())
         return self._maps[table]
 
     def _query(self, query: str, values: list[str]) -> list[tuple[Any, ...]]:
-        with self._pool(None).connection(min(self._timeout, _ATTEMPT_SECONDS)) as connection:
-            return psycopg.Cursor(connection, row_factory=psycopg.rows.tuple_row).execute(query, values).fetchall()
+        """Runs a query about the map. After a failure, the next query uses another pool."""
+        source = self._map_source
+        pool = self._pool(source)
+        try:
+            with (
+                pool.connection(min(self._timeout, _ATTEMPT_SECONDS)) as connection,
+                _network_timeout(connection, min(self._timeout, _QUERY_SECONDS)),
+                connection.transaction(),
+            ):
+                return psycopg.Cursor(connection, row_factory=psycopg.rows.tuple_row).execute(query, values).fetchall()
+        except psycopg.OperationalError:
+            with self._lock:
+                sources = list(self._pools)
+                self._map_source = sources[(sources.index(source) + 1) % len(sources)]
+            raise
 
     def _pool(self, address: str | None) -> ConnectionPool[Any]:
         """Returns the pool of a leader or, for None, of the configured hosts."""

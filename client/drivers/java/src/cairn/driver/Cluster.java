@@ -10,10 +10,12 @@ import java.util.HashMap;
 import java.util.HexFormat;
 import java.util.List;
 import java.util.Map;
+import java.util.NavigableSet;
 import java.util.Objects;
 import java.util.OptionalInt;
 import java.util.TreeMap;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ConcurrentSkipListSet;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Function;
 import javax.sql.DataSource;
@@ -28,6 +30,7 @@ import org.postgresql.ds.PGSimpleDataSource;
 public final class Cluster implements AutoCloseable {
     private static final long REFRESH_NANOS = 1_000_000_000;
     private static final long RETRY_MILLIS = 100;
+    private static final int QUERY_MILLIS = 10_000;
     /** Stands for the hosts of the URL. */
     private static final String SEEDS = "";
 
@@ -41,11 +44,17 @@ public final class Cluster implements AutoCloseable {
         volatile boolean isStale;
     }
 
+    private interface RowReader<T> {
+        T read(ResultSet rows) throws SQLException;
+    }
+
     private final String url;
     private final Duration timeout;
     private final Function<PGSimpleDataSource, DataSource> createPool;
     private final Map<String, DataSource> pools = new HashMap<>();
     private final Map<String, ShardMap> maps = new ConcurrentHashMap<>();
+    private final NavigableSet<String> leaders = new ConcurrentSkipListSet<>();
+    private volatile String mapSource = SEEDS;
     private boolean isClosed;
 
     /**
@@ -149,34 +158,52 @@ public final class Cluster implements AutoCloseable {
     }
 
     private ShardMap fetchMap(String table) throws SQLException {
-        String query = "SELECT last_bucket, pg_address, key_encodings, version FROM cairn_shard_map(?::text::regclass)";
-        try (Connection connection = pool(SEEDS).getConnection();
-                PreparedStatement statement = connection.prepareStatement(query)) {
-            statement.setString(1, table);
+        String text = "SELECT last_bucket, pg_address, key_encodings, version FROM cairn_shard_map(?::text::regclass)";
+        return query(text, table, List.of(), rows -> {
             ShardMap map = new ShardMap();
-            ResultSet rows = statement.executeQuery();
             while (rows.next()) {
                 map.addresses.put(rows.getInt(1), rows.getString(2));
                 map.encodings = List.of((String[]) rows.getArray(3).getArray());
                 map.version = rows.getString(4);
             }
+            map.addresses.values().stream().filter(Objects::nonNull).forEach(leaders::add);
             map.fetchedAt = System.nanoTime();
             maps.put(table, map);
             return map;
-        }
+        });
     }
 
     private int fetchBucket(String table, List<String> key) throws SQLException {
-        String query = "SELECT cairn_bucket(?::text::regclass" + ", ?::text".repeat(key.size()) + ")";
-        try (Connection connection = pool(SEEDS).getConnection();
-                PreparedStatement statement = connection.prepareStatement(query)) {
+        String text = "SELECT cairn_bucket(?::text::regclass" + ", ?::text".repeat(key.size()) + ")";
+        return query(text, table, key, rows -> {
+            rows.next();
+            return rows.getInt(1);
+        });
+    }
+
+    /** Runs a query about the map. After a failure, the next query uses another pool. */
+    private <T> T query(String text, String table, List<String> key, RowReader<T> reader) throws SQLException {
+        String source = mapSource;
+        try (Connection connection = pool(source).getConnection();
+                PreparedStatement statement = connection.prepareStatement(text)) {
             statement.setString(1, table);
             for (int i = 0; i < key.size(); i++) {
                 statement.setString(i + 2, key.get(i));
             }
-            ResultSet rows = statement.executeQuery();
-            rows.next();
-            return rows.getInt(1);
+            int configured = connection.getNetworkTimeout();
+            connection.setNetworkTimeout(Runnable::run, QUERY_MILLIS);
+            try {
+                return reader.read(statement.executeQuery());
+            } finally {
+                if (!connection.isClosed()) {
+                    connection.setNetworkTimeout(Runnable::run, configured);
+                }
+            }
+        } catch (SQLException error) {
+            if (isTransient(error)) {
+                mapSource = Objects.requireNonNullElse(leaders.higher(source), SEEDS);
+            }
+            throw error;
         }
     }
 
