@@ -84,6 +84,10 @@ pub trait Engine: Send + Sync + fmt::Debug {
         keys.iter().map(|key| self.get(space, key, at, &mut Vec::new()).map(usize::from)).sum()
     }
 
+    /// Hints that the caller is about to read these keys, so that an in-memory engine can overlap their cache misses.
+    /// It must not block.
+    fn prefetch(&self, _space: SpaceId, _keys: &mut dyn Iterator<Item = &[u8]>) {}
+
     /// Opens a cursor over the rows of `range` visible at `at`, in ascending or descending key order.
     fn scan<'a>(
         &'a self,

@@ -227,11 +227,14 @@ fn copy_row(bytes: &[u8], key_len: usize, buffer: &mut Vec<u8>) {
     buffer.extend_from_slice(bytes);
 }
 
-/// Appends a key with an empty row to a buffer.
+/// Appends a block's key and row to a buffer.
 #[inline]
 fn copy_block_key(key: &BlockKey<'_>, buffer: &mut Vec<u8>) {
-    buffer.extend_from_slice(&(key.len() as u64).to_le_bytes());
+    buffer.extend_from_slice(&(key.len() as u64 | (key.row.len() as u64) << 32).to_le_bytes());
     key.append_from(0, buffer);
+    if !key.row.is_empty() {
+        buffer.extend_from_slice(key.row);
+    }
 }
 
 /// Returns the buffered row at `position` and the position of the next one.

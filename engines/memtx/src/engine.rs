@@ -23,6 +23,9 @@ use crate::writer::Writer;
 /// The engine code of memtx, which is part of each of its [`SpaceId`]s.
 pub const MEMTX_CODE: EngineCode = EngineCode(1);
 
+/// A space of this size is likely to be in the CPU's caches, so prefetching would only repeat its lookups.
+const CACHED_BYTES: u64 = 2 << 20;
+
 /// The in-memory engine. See the crate documentation.
 pub struct Memtx {
     config: MemtxConfig,
@@ -56,6 +59,13 @@ impl Engine for Memtx {
         let Some(row) = found.get(key, at, &guard) else { return Ok(false) };
         out.extend_from_slice(row);
         Ok(true)
+    }
+
+    fn prefetch(&self, space: SpaceId, keys: &mut dyn Iterator<Item = &[u8]>) {
+        let guard = pin();
+        if let Some(space) = self.directory.find(space, &guard).filter(|space| space.counts.bytes() > CACHED_BYTES) {
+            space.tree.prefetch(keys, &guard);
+        }
     }
 
     fn scan<'a>(

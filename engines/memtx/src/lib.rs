@@ -1,7 +1,7 @@
 //! # cairn-memtx: the in-memory engine
 //!
-//! memtx stores each space as an adaptive radix tree of MVCC version chains. Keys with empty rows, which are index
-//! entries, move from there into compact blocks. A checkpoint writes all rows of one snapshot to a file. After a
+//! memtx stores each space as an adaptive radix tree of MVCC version chains. Index entries and other keys with
+//! short rows move from there into compact blocks. A checkpoint writes all rows of one snapshot to a file. After a
 //! restart, the engine loads that file and the shared WAL supplies the later batches.
 //!
 //! ```text

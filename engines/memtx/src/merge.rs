@@ -72,7 +72,7 @@ pub(crate) fn merge_block<'g>(
 /// Returns the change to a block that replaces all of a key's versions in the tree, unless a snapshot needs two.
 fn change_for<'g>(newest: VersionRef<'g>, block: &Block<'_>, watermark: Timestamp) -> Option<Change<'g>> {
     let is_first = || !newest.is_tombstone() && newest.older().is_none() && block.search(newest.key()).is_err();
-    (newest.at() <= watermark || is_first()).then(|| (newest.key(), newest.row().map(|_| newest.at())))
+    (newest.at() <= watermark || is_first()).then(|| (newest.key(), newest.row().map(|row| (newest.at(), row))))
 }
 
 /// Returns the number of keys that justify a pass. A space with default blocks needs at least 1,024.

@@ -5,7 +5,7 @@ use std::fmt;
 use cairn_engine_api::{SpaceId, SpaceOptions, Timestamp};
 
 use crate::art::{Garbage, RetireList, Tree, TreeReclaimer, WriteHandle};
-use crate::blocks::Blocks;
+use crate::blocks::{Blocks, KeyAndRow};
 use crate::dead_ranges::DeadRanges;
 use crate::ledger::{Count, Ledger, SpaceCounts};
 use crate::merge::merge_block;
@@ -54,7 +54,7 @@ impl Space {
     pub(crate) fn get<'g>(&self, key: &[u8], at: Timestamp, guard: &'g Guard) -> Option<&'g [u8]> {
         match self.tree.find(key, guard).and_then(|newest| newest.visible(at)) {
             Some(version) => version.row(),
-            None => self.blocks.find(key, guard).is_some_and(|since| since <= at).then_some(&[][..]),
+            None => self.blocks.find(key, guard).filter(|found| found.at <= at).map(|found| found.row),
         }
     }
 
@@ -108,26 +108,26 @@ impl Space {
         Garbage::New
     }
 
-    /// Puts strictly ascending keys with empty rows directly into blocks. Returns those that must go to the tree
+    /// Puts strictly ascending keys with short rows directly into blocks. Returns those that must go to the tree
     /// instead, because they have older versions or are too few for their block.
     pub(crate) fn bulk_insert<'k>(
         &self,
-        mut keys: &[&'k [u8]],
+        mut keys: &[KeyAndRow<'k>],
         at: Timestamp,
         watermark: Timestamp,
         handle: &mut WriteHandle<'_>,
-    ) -> Vec<&'k [u8]> {
+    ) -> Vec<KeyAndRow<'k>> {
         let (mut left, mut changes, guard) = (Vec::new(), Vec::new(), handle.guard);
-        while let Some(first) = keys.first() {
+        while let Some((first, _)) = keys.first() {
             let block = self.blocks.covering(first, guard);
-            let (own, rest) = keys.split_at(keys.iter().take_while(|key| block.ends_after(key)).count());
+            let (own, rest) = keys.split_at(keys.iter().take_while(|(key, _)| block.ends_after(key)).count());
             let is_dense = own.len() * KEYS_PER_BULK_INSERT >= block.len;
-            for &key in own {
+            for &(key, row) in own {
                 if is_dense && self.tree.find(key, guard).is_none() && block.search(key).is_err() {
                     self.dead_ranges.invalidate(key, handle);
-                    changes.push((key, Some(at)));
+                    changes.push((key, Some((at, row))));
                 } else {
-                    left.push(key);
+                    left.push((key, row));
                 }
             }
             if !changes.is_empty() {

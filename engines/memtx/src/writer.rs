@@ -5,8 +5,8 @@ use std::ops::Bound;
 use cairn_base::fault;
 use cairn_engine_api::{Direction, EngineError, KeyRange, Op, Persisted, SpaceId, Stamp, Timestamp};
 
-use crate::art::{Garbage, History, LENGTH_MAX, RetireList, VersionRef, WriteHandle};
-use crate::blocks::fits_block;
+use crate::art::{Garbage, History, LENGTH_MAX, RetireList, WriteHandle};
+use crate::blocks::{KeyAndRow, are_many_rows, fits_block};
 use crate::checkpoint_file::{HistoryFile, Loaded, PastRow, Versions, Windows};
 use crate::cursor::SpaceCursor;
 use crate::dead_ranges::DeadRange;
@@ -148,7 +148,12 @@ impl Writer {
 
     fn restore_timestamps(&mut self, keys: &[Inserted], horizon: Timestamp, directory: &Directory, guard: &Guard) {
         let Some(space) = keys.first().and_then(|first| directory.find(first.space, guard)) else { return };
-        let changes: Vec<_> = keys.iter().map(|inserted| (inserted.key.as_slice(), Some(inserted.at))).collect();
+        let changes: Vec<_> = keys
+            .iter()
+            .map(|Inserted { key, at, .. }| {
+                (key.as_slice(), space.blocks.find(key, guard).map(|found| (*at, found.row)))
+            })
+            .collect();
         space.blocks.apply(&changes, horizon, &mut space.handle(&mut self.retire_list, guard));
         self.count_index_writes(space, keys.len());
     }
@@ -179,7 +184,7 @@ impl Writer {
 
     /// Counts the history that a write of `key` creates.
     fn count_history(&self, space: &Space, key: &[u8], guard: &Guard) {
-        self.retention.count(key, space.tree.find(key, guard).and_then(VersionRef::row).map_or(0, <[u8]>::len));
+        self.retention.count(key, space.get(key, Timestamp::MAX, guard).map_or(0, <[u8]>::len));
     }
 
     /// Counts the history that some operations create, before they are applied.
@@ -216,6 +221,7 @@ impl Writer {
         let mut guard = pin();
         check(ops, directory, &guard)?;
         let watermark = self.watermark(stamp.watermark);
+        let batch_ops = ops.len() as u64;
         for ops in ops.chunks(OPS_PER_PIN) {
             if self.retention.horizon().is_some() {
                 self.count_batch(ops, directory, &guard);
@@ -223,7 +229,7 @@ impl Writer {
             if 2 * ops.len() < self.block_keys {
                 ops.iter().for_each(|op| self.perform(op, stamp.at, watermark, directory, &guard));
             } else {
-                self.perform_many(ops, stamp.at, watermark, directory, &guard);
+                self.perform_many(ops, batch_ops, stamp.at, watermark, directory, &guard);
             }
             self.sweep(SWEEP_KEYS_PER_OP * ops.len(), usize::MAX, watermark, directory, &guard);
             let index_writes = std::mem::take(&mut self.index_writes);
@@ -295,25 +301,30 @@ impl Writer {
         self.checkpoint_at.map_or(callers, |checkpoint| checkpoint.min(callers))
     }
 
-    /// Applies validated operations. Long runs of ascending index entries go directly into blocks.
+    /// Applies some of the `batch_ops` validated operations of a batch. Long ascending runs go directly into blocks.
     fn perform_many(
         &mut self,
         ops: &[Op<'_>],
+        batch_ops: u64,
         at: Timestamp,
         watermark: Timestamp,
         directory: &Directory,
         guard: &Guard,
     ) {
-        for run in ops.chunk_by(|a, b| ascend(a, b, index_entry)) {
-            if 2 * run.len() < self.block_keys || index_entry(&run[0]).is_none() {
+        for run in ops.chunk_by(|a, b| ascend(a, b, |op| Some(block_entry(op)?.0))) {
+            if 2 * run.len() < self.block_keys || block_entry(&run[0]).is_none() {
                 run.iter().for_each(|op| self.perform(op, at, watermark, directory, guard));
                 continue;
             }
             let space = checked_space(run[0].space(), directory, guard);
-            let keys: Vec<_> = run.iter().filter_map(index_entry).collect();
-            let left = space.bulk_insert(&keys, at, watermark, &mut space.handle(&mut self.retire_list, guard));
-            self.count_index_writes(space, keys.len() - left.len());
-            left.into_iter().for_each(|key| self.write(space, key, Some(&[]), at, watermark, guard));
+            let mut entries: Vec<_> = run.iter().filter_map(block_entry).collect();
+            if are_many_rows(space.counts.rows.get() + batch_ops, self.block_keys)
+                || entries.iter().all(|(_, row)| row.is_empty())
+            {
+                entries = space.bulk_insert(&entries, at, watermark, &mut space.handle(&mut self.retire_list, guard));
+                self.count_index_writes(space, run.len() - entries.len());
+            }
+            entries.into_iter().for_each(|(key, row)| self.write(space, key, Some(row), at, watermark, guard));
         }
     }
 
@@ -382,7 +393,8 @@ impl Writer {
         if garbage == Garbage::New {
             self.dirty.push(at, space.id, key);
         }
-        if row.map_or_else(|| !space.blocks.is_empty(guard), |row| fits_block(key, row)) {
+        let may_merge = row.is_some_and(<[u8]>::is_empty) || !space.blocks.is_empty(guard);
+        if may_merge && row.is_none_or(|row| fits_block(key, row)) {
             self.count_index_writes(space, 1);
         }
     }
@@ -397,10 +409,10 @@ fn checked_space<'g>(id: SpaceId, directory: &Directory, guard: &'g Guard) -> &'
     directory.find(id, guard).expect("the batch was checked before its first operation")
 }
 
-/// Returns the key of a put that a block can store.
-fn index_entry<'a>(op: &Op<'a>) -> Option<&'a [u8]> {
+/// Returns the key and row of a put that a block can store.
+fn block_entry<'a>(op: &Op<'a>) -> Option<KeyAndRow<'a>> {
     match *op {
-        Op::Put { key, value, .. } if fits_block(key, value) => Some(key),
+        Op::Put { key, value, .. } if fits_block(key, value) => Some((key, value)),
         _ => None,
     }
 }

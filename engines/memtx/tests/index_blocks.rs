@@ -121,14 +121,21 @@ fn bound<'k>(key: &'k [u8], rng: &mut SimRng) -> Bound<&'k [u8]> {
 fn run_history(seed: u64) {
     let (mut rng, mut fixture) = (SimRng::new(seed), Fixture::new([2, 4, 16, 40, 128][seed as usize % 5]));
     let keys = 100 + 12 * fixture.block_keys as u64;
-    // Every third history mixes rows with index entries.
-    let rows = [ENTRY, ENTRY, None, None, if seed.is_multiple_of(3) { Some(&b"row"[..]) } else { ENTRY }];
+    // A third of the histories has only empty rows, and a third also has rows that are too long for a block.
+    let [one, two, three]: [Row; 3] = match seed % 3 {
+        0 => [ENTRY, Some(b"row"), Some(&[7; 25])],
+        1 => [Some(b"one"), Some(b"two"), Some(&[3; 24])],
+        _ => [ENTRY; 3],
+    };
+    let rows = [one, two, None, None, three];
+    // Rows alone would stay in the tree of so small a space.
+    let in_runs = if fixture.block_keys > 16 { [ENTRY, two] } else { [one, two] };
     let mut steps_with_blocks = 0;
     for _ in 0..250 {
         let first = rng.below(keys);
         let run = (first..keys).step_by(1 + rng.below(3).pow(3) as usize).take(rng.below(keys) as usize);
         match rng.below(40) {
-            0..8 => fixture.write(run.map(|n| (key(seed, n), ENTRY))),
+            0..8 => fixture.write(run.map(|n| (key(seed, n), in_runs[usize::from(first.is_multiple_of(3))]))),
             8..12 => fixture.write(run.map(|n| (key(seed, n), None))),
             12..27 => {
                 fixture.write((0..=first % 30).map(|_| (key(seed, rng.below(keys)), rows[rng.below(5) as usize])))
@@ -180,6 +187,22 @@ fn builds_and_restarts_produce_blocks_and_retain_history() {
     fixture.collect_all();
     assert!(fixture.bytes("index blocks") < 4 * POSTINGS, "{:?}", fixture.engine.memory_usage());
     fixture.check_all(fixture.now);
+}
+
+#[test]
+fn a_unique_index_stays_compact_through_updates_and_restarts() {
+    let mut fixture = Fixture::new(128);
+    fixture.write((0..POSTINGS).map(|n| (key(0, n), Some(&b"original"[..]))));
+    for n in 0..POSTINGS / 2 {
+        fixture.watermark = fixture.now;
+        fixture.write([(key(0, n * 7919 % POSTINGS), Some(&b"replaced"[..]))]);
+    }
+    for _ in 0..2 {
+        let stats = fixture.engine.stats(Some(SPACE));
+        assert!(stats.memory_bytes < 20 * POSTINGS, "{stats:?}");
+        (fixture.watermark..=fixture.now).for_each(|at| fixture.check_all(at));
+        fixture.restart();
+    }
 }
 
 #[test]

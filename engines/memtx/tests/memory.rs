@@ -67,7 +67,7 @@ fn everything_comes_back() {
     put(&engine, 3, 2, 0..20_000, 10);
     let bytes = engine.stats(Some(space(1))).memory_bytes + engine.stats(Some(space(2))).memory_bytes;
     assert_eq!(engine.stats(None).memory_bytes, empty + bytes + engine_waiting(&engine, empty + bytes));
-    assert!(bytes > 20_000 * (110 + 2 * 32));
+    assert!(bytes > 20_000 * (110 + 32), "only the short rows need no header");
     for round in 0..5 {
         put(&engine, 4 + round, 1, 0..20_000, 50 + round as usize);
     }

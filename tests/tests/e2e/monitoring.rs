@@ -356,7 +356,7 @@ fn the_memory_view_shows_compact_indexes() {
         value(client, &format!("select sum(bytes) from cairn_memory where component ~ '{part}'")).parse().expect(part)
     };
     let mut client = server.connect();
-    client.ok("create table t (id int primary key, n int)");
+    client.ok("create table t (id int primary key, n int, pad char(30) default '')");
     client.ok("insert into t select i, i / 10 from generate_series(1, 20000) i");
     client.ok("create index on t (n)");
     client.ok("checkpoint");

@@ -50,8 +50,12 @@ pub(crate) use walk::Walk;
 pub(crate) use write_handle::{RetireList, TreeReclaimer, WriteHandle};
 
 use edge::{AtomicEdge, Edge, View};
+use smallvec::SmallVec;
 
 use crate::sync::Guard;
+
+/// The maximum number of keys that one call of [`Tree::prefetch`] uses.
+const PREFETCH_KEYS_MAX: usize = 32;
 
 /// An ordered map from keys to version chains. Dropping it does not free its content: see [`TreeReclaimer`].
 pub(crate) struct Tree {
@@ -83,6 +87,29 @@ impl Tree {
                     };
                     depth += 1;
                     edge = slot.load(guard);
+                }
+            }
+        }
+    }
+
+    /// Loads the paths and leaves of the first keys into the CPU's cache. All keys descend one level at a time, so
+    /// their loads are independent and overlap.
+    pub(crate) fn prefetch<'k>(&self, keys: impl Iterator<Item = &'k [u8]>, guard: &Guard) {
+        let root = self.root.load(guard);
+        let mut paths: SmallVec<[_; PREFETCH_KEYS_MAX]> =
+            keys.take(PREFETCH_KEYS_MAX).map(|key| (key, 0, root)).collect();
+        let mut is_descending = true;
+        while std::mem::take(&mut is_descending) {
+            for (key, depth, edge) in &mut paths {
+                match std::mem::replace(edge, Edge::EMPTY).view() {
+                    View::Empty => {}
+                    View::Leaf(version) => version.prefetch(),
+                    View::Node(node) => {
+                        let position = node.behind_prefix(*depth);
+                        if let Some(slot) = key.get(position).and_then(|byte| node.find(*byte)) {
+                            (*depth, *edge, is_descending) = (position + 1, slot.load(guard), true);
+                        }
+                    }
                 }
             }
         }

@@ -1,11 +1,12 @@
 //! The memory layout of one index block.
 //!
 //! ```text
-//! +------+-----------+------------+-------+-------+--------+------------+----------+------------+
-//! | keys | upper_len | prefix_len | width | upper | prefix | ends (u16) | suffixes | timestamps |
-//! +------+-----------+------------+-------+-------+--------+------------+----------+------------+
+//! +------+-----------+------------+-------+--------+----------+------+------------+
+//! | keys | upper_len | prefix_len | upper | prefix | suffixes | rows | timestamps |
+//! +------+-----------+------------+-------+--------+----------+------+------------+
+//!   suffixes, rows:  | width | ends (u16) | bytes |
 //! ```
-//! The prefix that all keys share is stored once. If all suffixes have the same `width`, their end offsets are omitted.
+//! The prefix that all keys share is stored once. Suffixes or rows that all have the same `width` need no end offsets.
 //! There is one timestamp if all keys have the same, and otherwise one per key. Any key can be read without decoding
 //! the others, so a block supports binary search and backward scans.
 
@@ -15,14 +16,15 @@ use cairn_engine_api::Timestamp;
 
 use crate::art::{VersionRef, common_prefix_len};
 
-/// The `width` of a block whose suffixes differ in length.
+/// The `width` of strings that differ in length.
 const VARIABLE: usize = u16::MAX as usize;
 
-/// A key of a block, in two parts.
+/// A key of a block, in two parts, and its row.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BlockKey<'g> {
     pub(crate) prefix: &'g [u8],
     pub(crate) suffix: &'g [u8],
+    pub(crate) row: &'g [u8],
     /// The commit timestamp, or zero if the key is *frozen*: visible to every snapshot.
     pub(crate) at: Timestamp,
 }
@@ -56,6 +58,35 @@ impl BlockKey<'_> {
     }
 }
 
+/// The suffixes or the rows of a block.
+#[derive(Clone, Copy, Default, Debug)]
+struct Strings<'g> {
+    width: usize,
+    ends: &'g [[u8; 2]],
+    bytes: &'g [u8],
+}
+
+impl<'g> Strings<'g> {
+    /// Reads `count` strings, and returns the bytes that follow them.
+    #[inline]
+    fn read(input: &'g [u8], count: usize) -> (Self, &'g [u8]) {
+        let width = number([input[0], input[1]]);
+        let (ends, rest) = input[2..].split_at(if width == VARIABLE { 2 * count } else { 0 });
+        let ends = ends.as_chunks::<2>().0;
+        let (bytes, rest) = rest.split_at(ends.last().map_or(count * width, |end| number(*end)));
+        (Self { width, ends, bytes }, rest)
+    }
+
+    #[inline]
+    fn get(&self, position: usize) -> &'g [u8] {
+        if self.width != VARIABLE {
+            return &self.bytes[position * self.width..][..self.width];
+        }
+        let start = position.checked_sub(1).map_or(0, |previous| number(self.ends[previous]));
+        &self.bytes[start..number(self.ends[position])]
+    }
+}
+
 /// A view of a block. The default has no keys and covers all.
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct Block<'g> {
@@ -65,26 +96,24 @@ pub(crate) struct Block<'g> {
     pub(crate) upper: Option<&'g [u8]>,
     /// The number of keys.
     pub(crate) len: usize,
-    width: usize,
     prefix: &'g [u8],
-    ends: &'g [[u8; 2]],
-    suffixes: &'g [u8],
+    suffixes: Strings<'g>,
+    rows: Strings<'g>,
     timestamps: &'g [[u8; 8]],
 }
 
 impl<'g> Block<'g> {
     /// Reads a map entry whose value [`encode`] wrote.
     pub(super) fn of(entry: VersionRef<'g>) -> Self {
-        let (header, rest) = entry.row().and_then(|row| row.split_first_chunk::<8>()).expect("a block has a header");
-        let [len, upper_len, prefix_len, width] = [0, 2, 4, 6].map(|at| number([header[at], header[at + 1]]));
+        let (header, rest) = entry.row().and_then(|row| row.split_first_chunk::<6>()).expect("a block has a header");
+        let [len, upper_len, prefix_len] = [0, 2, 4].map(|at| number([header[at], header[at + 1]]));
         let (upper, rest) = rest.split_at(upper_len);
         let (prefix, rest) = rest.split_at(prefix_len);
-        let (ends, rest) = rest.split_at(if width == VARIABLE { 2 * len } else { 0 });
-        let ends = ends.as_chunks::<2>().0;
-        let (suffixes, timestamps) = rest.split_at(ends.last().map_or(len * width, |end| number(*end)));
+        let (suffixes, rest) = Strings::read(rest, len);
+        let (rows, timestamps) = Strings::read(rest, len);
         // An upper bound is above some key, so it is never empty.
         let upper = (upper_len > 0).then_some(upper);
-        Self { lower: entry.key(), upper, len, width, prefix, ends, suffixes, timestamps: timestamps.as_chunks().0 }
+        Self { lower: entry.key(), upper, len, prefix, suffixes, rows, timestamps: timestamps.as_chunks().0 }
     }
 
     /// Returns whether `key` is below the upper bound.
@@ -96,16 +125,7 @@ impl<'g> Block<'g> {
     #[inline]
     pub(crate) fn key(&self, position: usize) -> BlockKey<'g> {
         let at = Timestamp(u64::from_le_bytes(self.timestamps[position.min(self.timestamps.len() - 1)]));
-        BlockKey { prefix: self.prefix, suffix: self.suffix(position), at }
-    }
-
-    #[inline]
-    fn suffix(&self, position: usize) -> &'g [u8] {
-        if self.width != VARIABLE {
-            return &self.suffixes[position * self.width..][..self.width];
-        }
-        let start = position.checked_sub(1).map_or(0, |previous| number(self.ends[previous]));
-        &self.suffixes[start..number(self.ends[position])]
+        BlockKey { prefix: self.prefix, suffix: self.suffixes.get(position), row: self.rows.get(position), at }
     }
 
     /// Returns the position of `key`, or else the position at which it belongs.
@@ -116,7 +136,7 @@ impl<'g> Block<'g> {
         let (mut low, mut high) = (0, self.len);
         while low < high {
             let middle = low.midpoint(high);
-            match self.suffix(middle).cmp(suffix) {
+            match compare_short(self.suffixes.get(middle), suffix) {
                 Ordering::Less => low = middle + 1,
                 Ordering::Equal => return Ok(middle),
                 Ordering::Greater => high = middle,
@@ -132,6 +152,12 @@ impl<'g> Block<'g> {
     }
 }
 
+/// Compares suffixes. Their first bytes usually differ, which saves a call of `memcmp`.
+#[inline]
+fn compare_short(a: &[u8], b: &[u8]) -> Ordering {
+    a.first().cmp(&b.first()).then_with(|| a.cmp(b))
+}
+
 #[inline]
 fn number(bytes: [u8; 2]) -> usize {
     u16::from_le_bytes(bytes).into()
@@ -141,26 +167,35 @@ fn put_number(number: usize, out: &mut Vec<u8>) {
     out.extend_from_slice(&u16::try_from(number).expect("a block is smaller than 64 KiB").to_le_bytes());
 }
 
+/// Writes the part of [`Strings`] that precedes the bytes.
+fn put_lengths(lengths: impl Iterator<Item = usize> + Clone, out: &mut Vec<u8>) {
+    let first = lengths.clone().next().unwrap_or(0);
+    let is_fixed = lengths.clone().all(|length| length == first);
+    put_number(if is_fixed { first } else { VARIABLE }, out);
+    if !is_fixed {
+        let mut end = 0;
+        for length in lengths {
+            end += length;
+            put_number(end, out);
+        }
+    }
+}
+
 /// Encodes a block of ascending keys.
 pub(super) fn encode(keys: &[BlockKey<'_>], upper: Option<&[u8]>) -> Vec<u8> {
     let [first, last] = [keys.first(), keys.last()].map(|key| key.map(BlockKey::joined).unwrap_or_default());
     let (prefix, upper) = (&first[..common_prefix_len(&first, &last)], upper.unwrap_or_default());
-    let is_fixed = keys.iter().all(|key| key.len() == first.len());
-    let width = if is_fixed { first.len() - prefix.len() } else { VARIABLE };
-    let mut out = Vec::with_capacity((keys.len() + 1) * (first.len() + 10));
-    for field in [keys.len(), upper.len(), prefix.len(), width] {
+    let row_len = keys.first().map_or(0, |key| key.row.len());
+    let mut out = Vec::with_capacity((keys.len() + 1) * (first.len() + row_len + 10));
+    for field in [keys.len(), upper.len(), prefix.len()] {
         put_number(field, &mut out);
     }
     out.extend_from_slice(upper);
     out.extend_from_slice(prefix);
-    if !is_fixed {
-        let mut end = 0;
-        for key in keys {
-            end += key.len() - prefix.len();
-            put_number(end, &mut out);
-        }
-    }
+    put_lengths(keys.iter().map(|key| key.len() - prefix.len()), &mut out);
     keys.iter().for_each(|key| key.append_from(prefix.len(), &mut out));
+    put_lengths(keys.iter().map(|key| key.row.len()), &mut out);
+    keys.iter().filter(|key| !key.row.is_empty()).for_each(|key| out.extend_from_slice(key.row));
     let timestamps = if keys.iter().all(|key| key.at == keys[0].at) { 1 } else { keys.len() };
     keys.iter().take(timestamps).for_each(|key| out.extend_from_slice(&key.at.0.to_le_bytes()));
     out

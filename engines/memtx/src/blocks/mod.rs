@@ -2,9 +2,11 @@
 //!
 //! An entry of a non-unique or inverted index is a key with an empty row. Such keys move from the space's tree into
 //! immutable, sorted blocks, where they need no header, allocation or tree slot of their own.
+//! So do keys with short rows, such as the entries of a unique index, once a large batch or a restart has given their
+//! space its first block.
 //!
 //! ```text
-//!   tree     b@9 (tombstone)    e@8                     recent changes, and all keys that have a row
+//!   tree     b@9 (tombstone)    e@8                     recent changes, and all longer rows
 //!   blocks   ["", "d"): a b c   ["d", none): d f g      a snapshot at 9 sees a c d e f g
 //! ```
 //! **Invariants**
@@ -31,19 +33,29 @@ use crate::sync::Guard;
 
 /// The maximum number of keys in a block. Its fixed costs are then about a byte per key.
 pub(crate) const BLOCK_KEYS: usize = 128;
-/// The total length of keys above which a block is split.
+/// The total length of keys and rows above which a block is split.
 const BLOCK_BYTES: usize = 8 << 10;
 /// Longer keys stay in the tree.
 const KEY_BYTES_MAX: usize = 1 << 10;
+/// A longer row stays in the tree, where it is found faster and takes less than three times the memory.
+const ROW_BYTES_MAX: usize = 24;
 
 /// Returns whether a block can store this entry.
 #[inline]
 pub(crate) fn fits_block(key: &[u8], row: &[u8]) -> bool {
-    row.is_empty() && key.len() <= KEY_BYTES_MAX
+    row.len() <= ROW_BYTES_MAX && key.len() <= KEY_BYTES_MAX
 }
 
-/// A key and its new timestamp, or `None` to remove it.
-pub(crate) type Change<'a> = (&'a [u8], Option<Timestamp>);
+/// Returns whether this many short rows justify blocks. With default blocks, that takes 4,096.
+pub(crate) fn are_many_rows(rows: u64, block_keys: usize) -> bool {
+    rows >= block_keys.pow(2) as u64 / 4
+}
+
+/// A key and its row.
+pub(crate) type KeyAndRow<'a> = (&'a [u8], &'a [u8]);
+
+/// A key and its new timestamp and row, or `None` to remove it.
+pub(crate) type Change<'a> = (&'a [u8], Option<(Timestamp, &'a [u8])>);
 
 /// The blocks of one space.
 pub(crate) struct Blocks {
@@ -67,14 +79,14 @@ impl Blocks {
         self.map.is_empty(guard)
     }
 
-    /// Returns the timestamp of `key`, if a block has it.
+    /// Returns the entry of `key`, if a block has it.
     #[inline]
-    pub(crate) fn find(&self, key: &[u8], guard: &Guard) -> Option<Timestamp> {
+    pub(crate) fn find<'g>(&self, key: &[u8], guard: &'g Guard) -> Option<BlockKey<'g>> {
         if self.is_empty(guard) {
             return None;
         }
         let block = self.covering(key, guard);
-        block.search(key).ok().map(|position| block.key(position).at)
+        block.search(key).ok().map(|position| block.key(position))
     }
 
     /// Returns the block whose range contains `key`.
@@ -169,23 +181,23 @@ fn reaches(block: &Block<'_>, end: Bound<&[u8]>) -> bool {
 }
 
 fn bytes(keys: &[BlockKey<'_>]) -> usize {
-    keys.iter().map(BlockKey::len).sum()
+    keys.iter().map(|key| key.len() + key.row.len()).sum()
 }
 
 /// Returns the keys of a block after the changes.
 fn changed_keys<'a>(block: &Block<'a>, changes: &[Change<'a>]) -> Vec<BlockKey<'a>> {
     let mut keys = Vec::with_capacity(block.len + changes.len());
     let mut done = 0;
-    for &(key, at) in changes {
+    for &(key, version) in changes {
         if done < block.len {
             let found = block.search(key);
             let (Ok(end) | Err(end)) = found;
             keys.extend((done..end).map(|position| block.key(position)));
             done = end + usize::from(found.is_ok());
         }
-        if let Some(at) = at {
-            assert!(key.len() <= KEY_BYTES_MAX, "long keys stay in the tree");
-            keys.push(BlockKey { prefix: &[], suffix: key, at });
+        if let Some((at, row)) = version {
+            assert!(fits_block(key, row), "long keys and rows stay in the tree");
+            keys.push(BlockKey { prefix: &[], suffix: key, row, at });
         }
     }
     keys.extend((done..block.len).map(|position| block.key(position)));

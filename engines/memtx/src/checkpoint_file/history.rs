@@ -27,9 +27,6 @@ const SYNC_BYTES: u64 = 8 << 20;
 /// The maximum number of keys examined per epoch pin.
 const KEYS_PER_PIN: usize = 4096;
 
-/// The row of a key in an index block.
-const EMPTY_ROW: &[u8] = &[];
-
 const DELETED: u8 = 0;
 const STORED: u8 = 1;
 const IN_CHECKPOINT: u8 = 2;
@@ -175,7 +172,7 @@ fn visit_some(
         let goes_on = match (head.and_then(|head| head.visible(newest)), in_block) {
             (Some(version), _) if version.at() > horizon => visit(version.key(), &versions(version, in_block, horizon)),
             (None, Some(key)) if horizon < key.at && key.at <= newest => {
-                visit(&key.joined(), &[(key.at, Some(EMPTY_ROW))])
+                visit(&key.joined(), &[(key.at, Some(key.row))])
             }
             _ => true,
         };
@@ -189,12 +186,12 @@ fn visit_some(
 type Version<'g> = (Timestamp, Option<&'g [u8]>);
 
 /// Returns a key's versions from `newest` back to the one that is visible at `horizon`.
-fn versions<'g>(newest: VersionRef<'g>, in_block: Option<BlockKey<'_>>, horizon: Timestamp) -> Vec<Version<'g>> {
+fn versions<'g>(newest: VersionRef<'g>, in_block: Option<BlockKey<'g>>, horizon: Timestamp) -> Vec<Version<'g>> {
     let chain = std::iter::successors(Some(newest), |version| version.older().filter(|_| version.at() > horizon));
     let mut versions: Vec<_> = chain.map(|version| (version.at(), version.row())).collect();
     // During a merge, the block and the tree have the same version.
     if let Some(key) = in_block.filter(|key| versions.last().is_some_and(|(oldest, _)| *oldest > key.at.max(horizon))) {
-        versions.push((key.at, Some(EMPTY_ROW)));
+        versions.push((key.at, Some(key.row)));
     }
     versions
 }

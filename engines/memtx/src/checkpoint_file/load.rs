@@ -12,7 +12,7 @@ use super::footer::BlockEntry;
 use super::kind;
 use super::read::{CheckpointReader, Job};
 use crate::art::{Builder, Leaves, RetireList, Slabs};
-use crate::blocks::fits_block;
+use crate::blocks::{are_many_rows, fits_block};
 use crate::ledger::Ledger;
 use crate::space::Space;
 use crate::sync::{Arc, AtomicU64, Ordering, pin};
@@ -104,9 +104,12 @@ fn link_spaces(
         let space = Space::new(entry.id, entry.options.clone(), block_keys, Arc::clone(ledger));
         let mut builder = Builder::new();
         let (mut linked, mut last_key) = (Ok(()), None);
+        let takes_rows = are_many_rows(entry.rows, block_keys);
         for block in &entry.blocks {
             linked = next_leaves(image, block, &mut last_key, &mut blocks).and_then(|leaves| {
-                if entry.rows >= block_keys as u64 && leaves.entries().all(|(key, row)| fits_block(key, row)) {
+                if entry.rows >= block_keys as u64
+                    && leaves.entries().all(|(key, row)| fits_block(key, row) && (takes_rows || row.is_empty()))
+                {
                     append_to_blocks(&space, &leaves, image.preamble.snapshot, &mut retire_list);
                     return Ok(());
                 }
@@ -149,7 +152,7 @@ fn next_leaves(
 
 /// Copies index entries that were committed at `at` into the space's index blocks.
 fn append_to_blocks(space: &Space, leaves: &Leaves, at: Timestamp, retire_list: &mut RetireList) {
-    let changes: Vec<_> = leaves.entries().map(|(key, _)| (key, Some(at))).collect();
+    let changes: Vec<_> = leaves.entries().map(|(key, row)| (key, Some((at, row)))).collect();
     let guard = pin();
     space.blocks.apply(&changes, Timestamp::ZERO, &mut space.handle(retire_list, &guard));
     space.counts.rows.add(changes.len() as u64);
