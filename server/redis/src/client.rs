@@ -6,11 +6,11 @@ use std::rc::Rc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use tokio::sync::Notify;
 
 use crate::error::{Result, ensure};
 use crate::reply::Reply;
 use crate::settings::Settings;
+use crate::signal::Signal;
 use crate::{Peer, tracking};
 
 /// A subscriber that falls further behind is disconnected.
@@ -45,12 +45,14 @@ pub(crate) struct Client {
     /// Whether a script has restarted the current command, whose scripts therefore all run on workers.
     pub(crate) needs_worker: Cell<bool>,
     pub(crate) last_command: Cell<&'static str>,
+    /// The version of the announcement that reports the client's last new key, until the client waits for it.
+    pub(crate) unacknowledged: Cell<Option<u64>>,
     /// When input last arrived.
     pub(crate) active_at: Cell<Option<Instant>>,
     /// Signalled when there are messages to send.
-    pub(crate) has_messages: Notify,
+    pub(crate) has_messages: Signal,
     /// Signalled when the connection must close.
-    pub(crate) closed: Notify,
+    pub(crate) closed: Signal,
     /// The addresses and the time of the connection. Maintenance has none.
     origin: Option<(Peer, Instant)>,
     messages: RefCell<Vec<Reply>>,

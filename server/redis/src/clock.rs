@@ -6,6 +6,7 @@ use rustc_hash::FxHashMap;
 
 use crate::error::Result;
 use crate::sql::{Session, Time};
+use crate::store::stored_key;
 use crate::transaction::unix_time;
 
 /// A delay of up to this many milliseconds does not count as a wait.
@@ -76,7 +77,7 @@ impl Clock {
             if delay > TOLERANCE {
                 session.database = *database;
                 let sql = "UPDATE @.keys SET expires_at = $3 WHERE key = $1 AND expires_at = $2";
-                session.queue(sql, &[key, &Time(*expires_at), &Time(expires_at + delay)]);
+                session.queue(sql, &[&*stored_key(key), &Time(*expires_at), &Time(expires_at + delay)]);
             }
         }
         session.database = selected;

@@ -16,7 +16,7 @@ use crate::keyspace::{Entry, Keyspace};
 use crate::maintenance::BATCH_KEYS;
 use crate::schema::DATABASES;
 use crate::sql::Session;
-use crate::store::KEY_OVERHEAD_BYTES;
+use crate::store::{KEY_OVERHEAD_BYTES, whole_key};
 use crate::transaction::{Access, LOCK_NOT_AVAILABLE, Wait, unix_time};
 use crate::{Server, schema};
 
@@ -191,7 +191,8 @@ impl Memory {
     }
 
     async fn measure(&self, db: &mut Keyspace) -> Result<()> {
-        let sql = "SELECT count(*), count(expires_at), sum(length(key) + length(value) + coalesce(length(packed), 0)), \
+        let sql = "SELECT count(*), count(expires_at), \
+                   sum(length(coalesce(long_key, key)) + length(value) + coalesce(length(packed), 0)), \
                    sum(CASE WHEN overflow IS NOT NULL THEN @.decode_number(overflow, 16, 8) END)::bigint FROM @.keys";
         let (flushes, existing, mut spent) = (self.flushes.get(), schema::existing(&mut db.sql).await?, Duration::ZERO);
         for (database, usage) in (0..).zip(&self.usage) {
@@ -339,14 +340,16 @@ async fn sample(db: &mut Keyspace, policy: &str) -> Result<Vec<Candidate>> {
     for database in (0..DATABASES).filter(|database| server.has_schema[usize::from(*database)].get()) {
         db.sql.database = database;
         for row in db.sql.query(sql, &[&share]).await? {
-            let last_use = server.memory.last_use(database, row.slice(0));
+            let row = row.uncharged();
+            let key = whole_key(db, row.bytes(0)).await?;
+            let last_use = server.memory.last_use(database, &key);
             let rank = match policy.rsplit('-').next() {
                 Some("ttl") => row.time(1).unwrap_or_default(),
                 Some("lru") => last_use.time(),
                 Some("lfu") => last_use.frequency(now) << 48 | last_use.time(),
                 _ => rand::random(),
             };
-            sample.push(Candidate { database, key: row.uncharged().bytes(0), rank, last_use });
+            sample.push(Candidate { database, key, rank, last_use });
             tokio::task::coop::consume_budget().await;
         }
     }

@@ -13,8 +13,8 @@ pub(crate) use crate::store::{Entry, Kind};
 use crate::transaction::{Access, Transaction};
 use crate::{Server, tracking};
 
-/// Leaves room for a member in an index key, even if every byte must be escaped.
-pub(crate) const KEY_BYTES_MAX: usize = 2048;
+/// Limits the time for which the digest of a key holds the core.
+pub(crate) const KEY_BYTES_MAX: usize = 1 << 20;
 
 /// A client's access to the data. Every command takes one.
 pub(crate) struct Keyspace {
@@ -76,7 +76,7 @@ impl Keyspace {
 
     /// Checks the length of a key, and records its use for eviction.
     pub(crate) fn touch(&self, key: &[u8]) -> Result<()> {
-        ensure(key.len() <= KEY_BYTES_MAX, "the key is longer than 2048 bytes")?;
+        ensure(key.len() <= KEY_BYTES_MAX, "the key is longer than 1 MiB")?;
         self.server.memory.touch(self.sql.database, key, self.now());
         Ok(())
     }
@@ -113,7 +113,7 @@ impl Keyspace {
         }
         self.update(&entry);
         self.event('n', "new", &entry.key);
-        self.transaction.created.push((database, entry.key.clone()));
+        self.transaction.created.push((database, entry.key.clone(), self.client.clone()));
         if matches!(entry.kind, Kind::List | Kind::SortedSet | Kind::Stream) {
             self.signal_ready(&entry.key);
         }

@@ -25,8 +25,10 @@
 //! `lua`, `members.sql`, `sql_writes.sql`.
 
 mod args;
+mod awaited_keys;
 mod client;
 mod clock;
+mod cluster;
 mod commands;
 mod connection;
 mod error;
@@ -46,6 +48,7 @@ mod request;
 mod schema;
 mod server;
 mod settings;
+mod signal;
 mod sql;
 mod stats;
 mod store;

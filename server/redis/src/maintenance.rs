@@ -8,7 +8,7 @@ use crate::error::{Error, Result};
 use crate::keyspace::Keyspace;
 use crate::sql::{Row, Time};
 use crate::transaction::{Access, Wait, unix_time};
-use crate::{Server, eviction, schema};
+use crate::{Server, eviction, schema, store};
 
 pub(crate) const INTERVAL: Duration = Duration::from_millis(500);
 /// Packing can make a serializable SQL writer fail, so it is rare unless readers meet many edits.
@@ -32,7 +32,8 @@ pub(crate) async fn run(server: &Rc<Server>) -> Result<()> {
         if databases.contains(&0) {
             server.settings.load(&mut db.sql).await?;
         }
-        server.write_queues.is_distributed.set(schema::is_distributed(&mut db.sql).await?);
+        server.shared_queues.is_distributed.set(schema::is_distributed(&mut db.sql).await?);
+        server.watches.prune();
         let next_round = Instant::now() + INTERVAL;
         let mut is_busy = true;
         while std::mem::take(&mut is_busy) && Instant::now() < next_round {
@@ -76,7 +77,8 @@ async fn visit(db: &mut Keyspace, keys: &[Row]) -> Result<usize> {
         let work = async |db: &mut Keyspace| {
             let mut found = 0;
             for row in batch {
-                found += usize::from(db.peek(&row.bytes(0)).await?.is_some());
+                let key = store::whole_key(db, row.bytes(0)).await?;
+                found += usize::from(db.peek(&key).await?.is_some());
             }
             Ok(found + db.transaction.expired as usize)
         };

@@ -27,6 +27,8 @@ pub(crate) enum Event {
     Counts = 1,
     Write = 2,
     Flush = 3,
+    Created = 4,
+    Ready = 5,
 }
 
 /// What a transaction announces when it commits.
@@ -105,6 +107,7 @@ pub(crate) async fn listen(server: &Server) -> Result<()> {
         failed = presence::announce(server) => failed,
     };
     server.subscriptions.presence.reset();
+    server.watches.mark_all();
     server.is_listening.send_replace(false);
     server.subscriptions.disconnect_all();
     failed
@@ -155,10 +158,25 @@ async fn deliver_events(server: &Server, mut records: Bytes) {
         (records.try_get_u8(), next_part(&mut records), next_part(&mut records))
     {
         let is_remote = first[..] != presence.id.to_be_bytes();
-        match [Event::ShardMessage, Event::Counts, Event::Write, Event::Flush].get(usize::from(event)) {
+        match [Event::ShardMessage, Event::Counts, Event::Write, Event::Flush, Event::Created, Event::Ready]
+            .get(usize::from(event))
+        {
             Some(Event::ShardMessage) => server.subscriptions.deliver(Scope::Shard, &first, &second),
             // A peer that did not know this instance has not reported its writes.
-            Some(Event::Counts) => changes.has_flushed |= presence.receive(first, second) == Some(true),
+            Some(Event::Counts) => {
+                let was_unknown = presence.receive(first, second) == Some(true);
+                if was_unknown {
+                    server.watches.mark_all();
+                    server.waiters.wake_all();
+                }
+                changes.has_flushed |= was_unknown;
+            }
+            Some(Event::Created) if is_remote => {
+                let label = String::from_utf8_lossy(&second);
+                server.watches.mark(&label);
+                server.waiters.start_turn(&label);
+            }
+            Some(Event::Ready) if is_remote => server.waiters.wake(&String::from_utf8_lossy(&second)),
             Some(Event::Write) if is_remote => changes.keys.push((second, None)),
             Some(Event::Flush) if is_remote => changes.has_flushed = true,
             _ => {}

@@ -1,4 +1,4 @@
-//! The subscriber counts of the other instances.
+//! The subscriber counts and other topics of the other instances.
 //!
 //! Each instance announces changes of its counts with a version, and acknowledges the versions that it has received.
 //! A subscription is confirmed after all known instances have acknowledged it, so a later `PUBLISH` on any of them
@@ -7,6 +7,7 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, BufMut, Bytes};
@@ -25,7 +26,7 @@ const COMPLETE: u8 = 1;
 const REQUEST: u8 = 2;
 
 struct Peer {
-    counts: [BTreeMap<Bytes, usize>; 4],
+    counts: [BTreeMap<Bytes, usize>; Scope::Slots as usize + 1],
     version: u64,
     /// The version of this instance that the peer has received.
     acknowledged: Option<u64>,
@@ -39,6 +40,10 @@ struct State {
     /// The topics and the flags of the next announcement.
     changed: BTreeSet<(Scope, Bytes)>,
     flags: u8,
+    /// The events that precede the next announcement.
+    events: Outbox,
+    /// The instance's own topics, each with its number of [`Announced`] guards.
+    own: BTreeMap<(Scope, Bytes), usize>,
 }
 
 pub(crate) struct Presence {
@@ -46,7 +51,35 @@ pub(crate) struct Presence {
     pub(crate) id: u64,
     state: RefCell<State>,
     must_announce: Notify,
-    peers_changed: Notify,
+    pub(crate) peers_changed: Notify,
+}
+
+/// A topic that this instance announces until the guard is dropped.
+pub(crate) struct Announced {
+    server: Rc<Server>,
+    topic: (Scope, Bytes),
+}
+
+impl Announced {
+    pub(crate) fn new(server: &Rc<Server>, scope: Scope, name: &str) -> Self {
+        let (presence, topic) = (&server.subscriptions.presence, (scope, Bytes::copy_from_slice(name.as_bytes())));
+        let guards = *presence.state.borrow_mut().own.entry(topic.clone()).and_modify(|count| *count += 1).or_insert(1);
+        if guards == 1 {
+            presence.note_change(scope, &topic.1);
+        }
+        Self { server: server.clone(), topic }
+    }
+}
+
+impl Drop for Announced {
+    fn drop(&mut self) {
+        let presence = &self.server.subscriptions.presence;
+        let removed = presence.state.borrow_mut().own.remove_entry(&self.topic);
+        match removed {
+            Some((topic, guards @ 2..)) => _ = presence.state.borrow_mut().own.insert(topic, guards - 1),
+            _ => presence.note_change(self.topic.0, &self.topic.1),
+        }
+    }
 }
 
 impl Default for Presence {
@@ -61,6 +94,39 @@ impl Default for Presence {
 }
 
 impl Presence {
+    pub(crate) fn has_peers(&self) -> bool {
+        !self.state.borrow().peers.is_empty()
+    }
+
+    /// Returns the least ID among the peers that have a topic in this scope, and that peer's first topic.
+    pub(crate) fn first_topic(&self, scope: Scope) -> Option<(u64, Bytes)> {
+        let state = self.state.borrow();
+        state.peers.iter().find_map(|(id, peer)| Some((*id, peer.counts[scope as usize].keys().next()?.clone())))
+    }
+
+    /// Returns whether a peer runs a release that announces neither its listener nor its blocked clients.
+    pub(crate) fn has_outdated_peer(&self) -> bool {
+        self.state.borrow().peers.values().any(|peer| peer.counts[Scope::Listener as usize].is_empty())
+    }
+
+    /// Adds an event to the next announcement, and returns that announcement's least version.
+    pub(crate) fn send(&self, event: Event, subject: &[u8]) -> u64 {
+        let mut state = self.state.borrow_mut();
+        state.events.add_event(event, &self.id.to_be_bytes(), subject);
+        state.version += 1;
+        self.must_announce.notify_one();
+        state.version
+    }
+
+    /// Waits until each peer that has topics in this scope has acknowledged a version or is forgotten.
+    pub(crate) async fn wait_for_scope(&self, scope: Scope, version: u64) {
+        let is_done = |peer: &Peer| peer.acknowledged >= Some(version) || peer.counts[scope as usize].is_empty();
+        let is_known = || self.state.borrow().peers.values().all(is_done);
+        while !is_known() {
+            self.peers_changed.notified().await;
+        }
+    }
+
     pub(crate) fn subscribers(&self, scope: Scope, topic: &[u8]) -> usize {
         self.state.borrow().peers.values().filter_map(|peer| peer.counts[scope as usize].get(topic)).sum()
     }
@@ -144,7 +210,8 @@ impl Presence {
 
     /// Forgets silent peers, and returns the next announcement. It is sent even to a peer that was just forgotten.
     fn announcement(&self, subscriptions: &Subscriptions) -> Outbox {
-        let (state, mut outbox) = (&mut *self.state.borrow_mut(), Outbox::default());
+        let state = &mut *self.state.borrow_mut();
+        let mut outbox = std::mem::take(&mut state.events);
         if state.peers.is_empty() && state.flags == 0 {
             return outbox;
         }
@@ -153,12 +220,18 @@ impl Presence {
         for scope in Scope::ALL.into_iter().filter(|_| state.flags & COMPLETE != 0) {
             state.changed.extend(subscriptions.local_names(scope).into_iter().map(|topic| (scope, topic)));
         }
+        if state.flags & COMPLETE != 0 {
+            state.changed.extend(state.own.keys().cloned());
+        }
         let (mut header, mut counts) = ([self.id, state.version].map(u64::to_be_bytes).concat(), Vec::<u8>::new());
         header.push(std::mem::take(&mut state.flags));
         header.extend(state.peers.iter().flat_map(|(id, peer)| [*id, peer.version]).flat_map(u64::to_be_bytes));
         for (scope, topic) in std::mem::take(&mut state.changed) {
             counts.push(scope as u8);
-            counts.put_u32(subscriptions.local_subscribers(scope, &topic) as u32);
+            counts.put_u32(match Scope::ALL.contains(&scope) {
+                true => subscriptions.local_subscribers(scope, &topic) as u32,
+                false => u32::from(state.own.contains_key(&(scope, topic.clone()))),
+            });
             put_part(&mut counts, &topic);
         }
         outbox.add_event(Event::Counts, &header, &counts);
@@ -171,6 +244,8 @@ pub(crate) async fn announce(server: &Server) -> Result<()> {
     let (presence, mut session) = (&server.subscriptions.presence, server.open_admin().await?);
     presence.state.borrow_mut().flags = COMPLETE | REQUEST;
     loop {
+        // The announcement acknowledges the keys that peers have created.
+        server.waiters.finish_turns().await;
         let outbox = presence.announcement(&server.subscriptions);
         if !outbox.is_empty() {
             session.begin(false);

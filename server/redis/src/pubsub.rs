@@ -19,9 +19,18 @@ pub(crate) enum Scope {
     Shard = 2,
     /// Has one topic with an empty name, to which the clients with `CLIENT TRACKING` subscribe.
     Tracking = 3,
+    /// The labels of missing keys for which a client waits with a blocking pop or `WATCH`.
+    MissingKey = 4,
+    /// The labels of streams on which a client is blocked.
+    Stream = 5,
+    /// The instance's address, a space and its name.
+    Listener = 6,
+    /// The slot map, from the one instance that computes it.
+    Slots = 7,
 }
 
 impl Scope {
+    /// The scopes in which clients subscribe. The others have the topics of an instance.
     pub(crate) const ALL: [Self; 4] = [Self::Channel, Self::Pattern, Self::Shard, Self::Tracking];
 }
 

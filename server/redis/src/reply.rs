@@ -24,6 +24,13 @@ pub(crate) enum Reply {
     Map(Vec<Reply>),
     /// Alternating members and values, which RESP3 nests in pairs.
     Pairs(Vec<Reply>),
+    /// An array of `count` bulk strings, which are in [runs](Self::Run).
+    Packed {
+        count: usize,
+        runs: Vec<Reply>,
+    },
+    /// Consecutive elements of a list as they are stored.
+    Run(Bytes),
 }
 
 pub(crate) const OK: Reply = Reply::status("OK");
@@ -61,6 +68,8 @@ impl Reply {
             Self::Array(items) | Self::Set(items) | Self::Push(items) | Self::Map(items) | Self::Pairs(items) => {
                 return header(b'*', items.len(), items);
             }
+            Self::Packed { count, runs } => return header(b'*', count, runs),
+            Self::Run(run) => crate::store::values(&run).for_each(|value| bulk(output, b'$', value)),
             Self::Status(text) => text_line(output, b'+', &text),
             Self::Error(text) => text_line(output, b'-', text.as_bytes()),
             Self::Integer(number) => number_line(output, b':', number),
@@ -108,9 +117,12 @@ fn text_line(output: &mut BytesMut, kind: u8, text: &[u8]) {
 }
 
 fn bulk(output: &mut BytesMut, kind: u8, bytes: &[u8]) {
-    number_line(output, kind, bytes.len() as i64);
-    output.put_slice(bytes);
-    output.put_slice(b"\r\n");
+    match bytes.len() {
+        length @ ..10 => output.extend_from_slice(&[kind, b'0' + length as u8, b'\r', b'\n']),
+        length => number_line(output, kind, length as i64),
+    }
+    output.extend_from_slice(bytes);
+    output.extend_from_slice(b"\r\n");
 }
 
 /// Formats a number like C's `%g` with this many significant digits.

@@ -33,6 +33,7 @@ impl Parser {
                 let is_allowed = is_logged_in || count <= ARGUMENTS_BEFORE_LOGIN_MAX;
                 ensure(is_allowed, "Protocol error: unauthenticated multibulk length")?;
                 (self.missing, self.bytes) = (count, 0);
+                self.words = Vec::with_capacity(count.clamp(0, 32) as usize);
             } else {
                 let Some(words) = split_inline(line) else {
                     return fail("Protocol error: unbalanced quotes in request");

@@ -27,11 +27,18 @@ pub(crate) fn name(database: u8) -> String {
 /// Returns the databases that exist. Maintenance runs as a superuser, so a schema that another role owns, and could
 /// give triggers, does not count.
 pub(crate) async fn existing(session: &mut Session) -> Result<Vec<u8>> {
+    let version = session.inner.schema_version();
+    if let Some((_, databases)) = session.existing.as_ref().filter(|(known, _)| Some(*known) == version) {
+        return Ok(databases.clone());
+    }
     let sql = "SELECT nspname::text FROM pg_namespace n WHERE CASE WHEN nspname LIKE 'redis%' \
                THEN obj_description(n.oid, 'pg_namespace') IN ('Redis keyspace, format 1', 'Redis keyspace, format 2') \
                AND (SELECT rolsuper FROM pg_roles WHERE oid = nspowner) END";
     let rows = session.query(sql, &[]).await?;
-    Ok((0..DATABASES).filter(|database| rows.iter().any(|row| row.bytes(0) == name(*database))).collect())
+    let databases: Vec<_> =
+        (0..DATABASES).filter(|database| rows.iter().any(|row| row.bytes(0) == name(*database))).collect();
+    session.existing = version.map(|version| (version, databases.clone()));
+    Ok(databases)
 }
 
 /// Returns whether some schema has the name of a database.
@@ -61,13 +68,14 @@ pub(crate) async fn create_role(admin: &mut Session) -> Result<()> {
     admin.confirm().await
 }
 
-/// Creates a database, or adds the packed members to one of an earlier release. The caller closes `admin` afterwards.
+/// Creates a database, or upgrades one of an earlier release. The caller closes `admin` afterwards.
 pub(crate) async fn create(admin: &mut Session, database: u8) -> Result<()> {
     create_role(admin).await?;
     admin.database = database;
     let (name, encoding) = (name(database), include_str!("encoding.sql"));
     let server_tables = if database == 0 { SERVER_TABLES } else { "" };
-    let common = [include_str!("members.sql"), include_str!("sql_writes.sql"), server_tables].concat();
+    let functions = include_str!("key_functions.sql");
+    let common = [include_str!("members.sql"), include_str!("sql_writes.sql"), functions, server_tables].concat();
     let script = if !is_taken(admin, database).await? {
         let grant = if database == 0 { "GRANT SELECT, INSERT, UPDATE ON redis.settings TO redis_user;" } else { "" };
         [include_str!("schema.sql"), encoding, &common, grant, "CALL @.set_format(2)"].concat()
@@ -80,7 +88,10 @@ pub(crate) async fn create(admin: &mut Session, database: u8) -> Result<()> {
             "LOADING schema \"{name}\" lacks a foreign key: wait for its restore to end"
         )));
     } else if admin.integer("SELECT to_regclass('@.nodes') IS NOT NULL", &[]).await? != 0 {
-        return Ok(());
+        if admin.integer("SELECT to_regproc('@.stored_key') IS NOT NULL", &[]).await? != 0 {
+            return Ok(());
+        }
+        ["SET TRANSACTION ISOLATION LEVEL READ COMMITTED;", functions].concat()
     } else {
         // Members that are on disk may not fit into memory.
         let engine = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED;

@@ -68,18 +68,5 @@ SELECT @.utf8(key) AS key, @.utf8(value) AS value, expires_at
 FROM @.keys
 WHERE type = 'string' AND (expires_at IS NULL OR expires_at >= now()) AND @.utf8(key) IS NOT NULL;
 
-CREATE FUNCTION @.get(key text) RETURNS text LANGUAGE sql STABLE AS $$
-    SELECT convert_from(k.value, 'UTF8') FROM @.keys k
-    WHERE k.key = convert_to($1, 'UTF8') AND k.type = 'string' AND (k.expires_at IS NULL OR k.expires_at >= now())
-$$;
-
-CREATE FUNCTION @.del(key text) RETURNS boolean LANGUAGE plpgsql AS $$
-DECLARE
-    expiry timestamptz;
-BEGIN
-    DELETE FROM @.keys k WHERE k.key = convert_to($1, 'UTF8') RETURNING k.expires_at INTO expiry;
-    RETURN FOUND AND (expiry IS NULL OR expiry >= now());
-END $$;
-
 GRANT USAGE ON SCHEMA @ TO redis_user;
 GRANT SELECT, INSERT, UPDATE, DELETE, TRUNCATE ON ALL TABLES IN SCHEMA @ TO redis_user;

@@ -9,12 +9,14 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Mutex, watch};
 
 use crate::client::Clients;
+use crate::cluster::{self, Cluster};
 use crate::commands::Cursors;
-use crate::connection::{Watches, WriteQueues};
+use crate::connection::{SharedQueues, Watches};
 use crate::error::{Error, Result};
 use crate::eviction::Memory;
 use crate::lua::Scripts;
-use crate::pubsub::Subscriptions;
+use crate::presence::Announced;
+use crate::pubsub::{Scope, Subscriptions};
 use crate::quota::{Quota, RoleUsage};
 use crate::settings::SettingsCache;
 use crate::sql::{Session, Source};
@@ -62,10 +64,11 @@ pub struct Server {
     pub(crate) options: Options,
     pub(crate) started: Instant,
     pub(crate) clients: Clients,
+    pub(crate) cluster: Cluster,
     pub(crate) subscriptions: Subscriptions,
     pub(crate) waiters: Waiters,
     pub(crate) watches: Watches,
-    pub(crate) write_queues: WriteQueues,
+    pub(crate) shared_queues: SharedQueues,
     pub(crate) cursors: RefCell<Cursors>,
     pub(crate) scripts: Scripts,
     pub(crate) settings: SettingsCache,
@@ -102,10 +105,11 @@ impl Server {
             options,
             started: Instant::now(),
             clients: Clients::default(),
+            cluster: Cluster::default(),
             subscriptions: Subscriptions::default(),
             waiters: Waiters::default(),
             watches: Watches::default(),
-            write_queues: WriteQueues::default(),
+            shared_queues: SharedQueues::default(),
             cursors: RefCell::default(),
             scripts: Scripts::default(),
             settings: SettingsCache::default(),
@@ -123,11 +127,23 @@ impl Server {
         })
     }
 
+    /// Sets the instance's name, and the address to which other instances redirect clients. Call it before [`Self::run`].
+    #[doc(hidden)]
+    pub fn advertise(&self, instance: &str, host: &str, port: u16) {
+        self.cluster.listener.get_or_init(|| (format!("{host}:{port}"), instance.to_owned()));
+    }
+
     /// Delivers messages, removes expired keys and enforces the memory limit, until the future is dropped.
     pub async fn run(self: Rc<Self>) {
+        let _announced = self
+            .cluster
+            .listener
+            .get()
+            .map(|(address, name)| Announced::new(&self, Scope::Listener, &format!("{address} {name}")));
         tokio::join!(
             repeat("receive Redis messages", async || notifications::listen(&self).await),
             repeat("remove expired Redis keys", async || maintenance::run(&self).await),
+            repeat("map Redis hash slots", async || cluster::maintain(&self).await),
         );
     }
 

@@ -33,6 +33,7 @@ pub(crate) struct Settings {
     /// A negative number turns the slow log off.
     pub(crate) slow_micros: i64,
     pub(crate) slow_entries_max: usize,
+    pub(crate) is_cluster: bool,
 }
 
 impl Default for Settings {
@@ -46,6 +47,7 @@ impl Default for Settings {
             tracked_keys_max: 1_000_000,
             slow_micros: 10_000,
             slow_entries_max: 128,
+            is_cluster: false,
         }
     }
 }
@@ -71,6 +73,13 @@ impl Settings {
                 }
                 self.events = known.chars().filter(|letter| letters.contains(*letter)).collect();
             }
+            "cluster-enabled" => {
+                self.is_cluster = match value.to_ascii_lowercase().as_str() {
+                    "yes" => true,
+                    "no" => false,
+                    _ => return Err(invalid("argument must be 'yes' or 'no'")),
+                };
+            }
             "maxmemory" => self.memory_max = bytes(value).ok_or_else(|| invalid("argument must be a memory value"))?,
             "maxmemory-policy" => {
                 let unknown = || invalid(&format!("argument(s) must be one of the following: {}", POLICIES.join(", ")));
@@ -84,6 +93,10 @@ impl Settings {
             _ => return unsupported(format_args!("CONFIG SET {name}")),
         }
         Ok(())
+    }
+
+    pub(crate) fn mode(&self) -> &'static str {
+        if self.is_cluster { "cluster" } else { "standalone" }
     }
 
     /// Returns what `CONFIG GET` shows.
@@ -100,7 +113,7 @@ impl Settings {
             ("latency-monitor-threshold", "0".to_owned()),
             ("databases", crate::schema::DATABASES.to_string()),
             ("proto-max-bulk-len", crate::request::VALUE_BYTES_MAX.to_string()),
-            ("cluster-enabled", "no".to_owned()),
+            ("cluster-enabled", if self.is_cluster { "yes" } else { "no" }.to_owned()),
         ]
     }
 }

@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use cairn_sql_access::Retry;
 
+use crate::awaited_keys::{self, CreatedKey};
 use crate::clock::Clock;
 use crate::error::{Error, Result};
 use crate::eviction::Usage;
@@ -51,7 +52,7 @@ pub(crate) struct Transaction {
     pub(crate) conflicts: u32,
     /// The key that another transaction had locked.
     pub(crate) contended: Option<(u8, Bytes)>,
-    pub(crate) created: Vec<(u8, Bytes)>,
+    pub(crate) created: Vec<CreatedKey>,
     /// The keys on which blocked clients may now succeed.
     pub(crate) ready: Vec<(u8, Bytes)>,
     pub(crate) served: Served,
@@ -68,6 +69,10 @@ impl Transaction {
     /// Returns whether the transaction may wait for the key that it locks next.
     pub(crate) fn take_wait(&mut self) -> bool {
         self.waits_left.checked_sub(1).inspect(|left| self.waits_left = *left).is_some()
+    }
+
+    pub(crate) fn can_wait(&self) -> bool {
+        self.waits_left > 0
     }
 
     /// Repeats the command in a transaction block if it has none, because it needs a second statement.
@@ -107,7 +112,9 @@ impl Keyspace {
         mut work: impl AsyncFnMut(&mut Self) -> Result<T>,
     ) -> Result<T> {
         let (database, client) = (self.sql.database, self.client.clone());
-        let mut attempts = Attempts { wait, conflicts: 0, first_keys: Vec::new(), retry: Retry::default() };
+        awaited_keys::wait_for_acknowledgement(&self.server, &client).await;
+        let mut attempts =
+            Attempts { wait, conflicts: 0, first_keys: Vec::new(), spans_shards: false, retry: Retry::default() };
         loop {
             let result = match self.begin(access, &attempts).await {
                 Ok(()) => work(self).await,
@@ -133,6 +140,10 @@ impl Keyspace {
         self.sql.quota.begin_transaction();
         if access != Access::Single {
             self.sql.begin(access == Access::Read);
+        }
+        // Otherwise a read-only block would ask every replica set for its clock.
+        if access == Access::Read && !attempts.spans_shards && self.server.shared_queues.is_distributed.get() {
+            self.sql.queue("SET LOCAL cairn.single_shard = on", &[]);
         }
         for (database, key) in &attempts.first_keys {
             let selected = std::mem::replace(&mut self.sql.database, *database);
@@ -167,6 +178,7 @@ impl Keyspace {
         let may_repeat = attempts.wait == Wait::ForAnyKey || attempts.conflicts < CONFLICTS_BEFORE_ORDERED_LOCKS;
         match error {
             Error::Restart => Ok(()),
+            _ if error.state() == "25000" && !std::mem::replace(&mut attempts.spans_shards, true) => Ok(()),
             Error::MissingDatabase(missing) => self.server.create_database(missing).await,
             _ if is_conflict && may_repeat && attempts.retry.pause().await => Ok(()),
             _ => Err(error),
@@ -185,12 +197,14 @@ impl Keyspace {
         if let Some(settings) = transaction.settings.take() {
             server.settings.replace(settings);
         }
-        server.watches.note_created(std::mem::take(&mut transaction.created));
+        let (created, ready) = (std::mem::take(&mut transaction.created), std::mem::take(&mut transaction.ready));
+        server.watches.note_created(&created);
         server.memory.apply(&transaction.growth, transaction.expired, transaction.has_flushed);
         // A client that is told of the commit must be able to read it.
-        if !local.is_empty() || !transaction.served.is_empty() {
+        if !local.is_empty() || !transaction.served.is_empty() || awaited_keys::needs_report(server, &created, &ready) {
             self.sql.confirm().await?;
             local.deliver(server);
+            awaited_keys::report(server, &created, &ready);
             Box::pin(std::mem::take(&mut transaction.served).deliver()).await;
         }
         Ok(())
@@ -202,6 +216,9 @@ impl Keyspace {
         let (selected, mut ready) = (self.sql.database, std::mem::take(&mut self.transaction.ready));
         ready.sort_unstable();
         ready.dedup();
+        if !awaited_keys::uses_notify(&self.server) {
+            self.transaction.ready = std::mem::take(&mut ready);
+        }
         for (database, key) in ready {
             self.sql.database = database;
             notifications::signal_ready(&mut self.sql, &key);
@@ -217,6 +234,8 @@ struct Attempts {
     conflicts: u32,
     /// The keys to lock before the work starts.
     first_keys: Vec<(u8, Bytes)>,
+    /// Whether a read has needed a second replica set.
+    spans_shards: bool,
     retry: Retry,
 }
 

@@ -4,7 +4,7 @@
 //! next command. If a waiter has another role, the transaction commits and lets it run first instead.
 //!
 //! After a write from SQL or another instance, a notification wakes all stream readers of the key, but only the pop
-//! that has waited longest. That one wakes the next when it leaves.
+//! that has waited longest. That one wakes the next when it leaves. See also `awaited_keys`.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, HashSet};
@@ -18,12 +18,16 @@ use crate::client::Client;
 use crate::commands::Call;
 use crate::error::{Blocked, Error, Result};
 use crate::keyspace::{Keyspace, Kind};
+use crate::presence::Announced;
+use crate::pubsub::Scope;
 use crate::reply::Reply;
-use crate::schema;
+use crate::{awaited_keys, schema};
 
 const LABEL_KEY_BYTES: usize = 1024;
 /// How long a writer lets a waiter of another role go first.
 const TURN_TIME_MAX: Duration = Duration::from_millis(250);
+/// How long the pops of this instance may delay its acknowledgement of new keys.
+const REMOTE_TURN_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Returns the name of a key in notifications. Long keys may share a name. `sql_writes.sql` computes it too.
 pub(crate) fn label(database: u8, key: &[u8]) -> String {
@@ -87,6 +91,19 @@ impl Waiter {
         }
     }
 
+    /// Waits for an attempt that starts after this call. Returns whether the client needs no further element.
+    async fn try_now(&self) -> bool {
+        let is_served = || self.is_claimed.get() && !self.is_trying.get();
+        if self.is_trying.get() {
+            self.tried.notified().await;
+        }
+        if !is_served() {
+            self.ready.notify_one();
+            self.tried.notified().await;
+        }
+        is_served()
+    }
+
     fn finish(&self, result: Result<Reply>) {
         self.result.replace(Some(result));
         self.released.notify_one();
@@ -107,6 +124,8 @@ pub(crate) struct Served {
     claimed: Vec<(Rc<Waiter>, Reply)>,
     /// The waiters that must use their own sessions.
     others: Vec<Rc<Waiter>>,
+    /// Whether a client of another instance waits for a ready key.
+    has_remote: bool,
 }
 
 impl Served {
@@ -116,7 +135,7 @@ impl Served {
 
     /// Returns whether the transaction must commit before another command runs.
     pub(crate) fn needs_commit(&self) -> bool {
-        !self.others.is_empty()
+        self.has_remote || !self.others.is_empty()
     }
 
     /// Ends the claims of a transaction that is durable.
@@ -149,7 +168,9 @@ impl Drop for Served {
 pub(crate) async fn serve(db: &mut Keyspace) -> Result<()> {
     while let Some((database, key)) = db.transaction.ready.get(db.transaction.served.keys).cloned() {
         db.transaction.served.keys += 1;
-        if !db.server.waiters.0.borrow().is_empty() {
+        db.transaction.served.has_remote |=
+            awaited_keys::announced_label(&db.server, Scope::MissingKey, database, &key).is_some();
+        if !db.server.waiters.queues.borrow().is_empty() {
             let (selected, client) = (std::mem::replace(&mut db.sql.database, database), db.client.clone());
             Box::pin(serve_key(db, &key)).await?;
             (db.sql.database, db.client) = (selected, client);
@@ -159,7 +180,7 @@ pub(crate) async fn serve(db: &mut Keyspace) -> Result<()> {
 }
 
 async fn serve_key(db: &mut Keyspace, key: &Bytes) -> Result<()> {
-    let queue = db.server.waiters.0.borrow().get(&label(db.sql.database, key)).cloned().unwrap_or_default();
+    let queue = db.server.waiters.queues.borrow().get(&label(db.sql.database, key)).cloned().unwrap_or_default();
     // The pops that are left to their own sessions, and to which elements are therefore due.
     let mut due = 0;
     for waiter in queue {
@@ -192,7 +213,11 @@ async fn serve_key(db: &mut Keyspace, key: &Bytes) -> Result<()> {
 }
 
 #[derive(Default)]
-pub(crate) struct Waiters(RefCell<HashMap<String, Vec<Rc<Waiter>>>>);
+pub(crate) struct Waiters {
+    queues: RefCell<HashMap<String, Vec<Rc<Waiter>>>>,
+    /// The labels of the keys that other instances have created since the last acknowledgement.
+    turns: RefCell<Vec<String>>,
+}
 
 impl Waiters {
     pub(crate) fn register(&self, db: &Keyspace, call: Call, blocked: Blocked) -> Registration<'_> {
@@ -212,14 +237,16 @@ impl Waiters {
             tried,
         });
         for label in &labels {
-            self.0.borrow_mut().entry(label.clone()).or_default().push(waiter.clone());
+            self.queues.borrow_mut().entry(label.clone()).or_default().push(waiter.clone());
         }
-        Registration { waiters: self, waiter, labels }
+        let scope = if waiter.kind() == Kind::Stream { Scope::Stream } else { Scope::MissingKey };
+        let announced = labels.iter().map(|label| Announced::new(&db.server, scope, label)).collect();
+        Registration { waiters: self, waiter, labels, _announced: announced }
     }
 
     /// Counts the blocked clients.
     pub(crate) fn count(&self) -> usize {
-        self.0
+        self.queues
             .borrow()
             .values()
             .flatten()
@@ -231,7 +258,7 @@ impl Waiters {
 
     /// Returns the keys of a database on which a consumer group's client is blocked.
     pub(crate) fn group_keys(&self, database: u8) -> Vec<Bytes> {
-        let queues = self.0.borrow();
+        let queues = self.queues.borrow();
         let readers = queues.values().flatten().filter(|waiter| waiter.call.command.name == "xreadgroup");
         readers
             .filter(|waiter| waiter.client.database.get() == database)
@@ -241,15 +268,45 @@ impl Waiters {
 
     /// Ends a client's wait with this reply. Returns whether it was blocked.
     pub(crate) fn unblock(&self, client_id: i64, reply: Reply) -> bool {
-        let queues = self.0.borrow();
+        let queues = self.queues.borrow();
         let waiter = queues.values().flatten().find(|waiter| waiter.client.id == client_id);
         let Some(waiter) = waiter.filter(|waiter| !waiter.is_claimed.replace(true)) else { return false };
         waiter.finish(Ok(reply));
         true
     }
 
+    /// Wakes the pops of a key that another instance has created.
+    pub(crate) fn start_turn(&self, label: &str) {
+        self.wake(label);
+        self.turns.borrow_mut().push(label.to_owned());
+    }
+
+    /// Waits until those pops have taken their elements.
+    pub(crate) async fn finish_turns(&self) {
+        let next_label = || self.turns.borrow_mut().pop();
+        let finish = async {
+            while let Some(label) = next_label() {
+                let queue = self.queues.borrow().get(&label).cloned().unwrap_or_default();
+                for kind in [Kind::List, Kind::SortedSet] {
+                    for waiter in queue.iter().filter(|waiter| waiter.kind() == kind) {
+                        if !waiter.try_now().await && waiter.takes_turns() {
+                            break;
+                        }
+                    }
+                }
+            }
+        };
+        if tokio::time::timeout(REMOTE_TURN_TIME_MAX, finish).await.is_err() {
+            self.turns.take();
+        }
+    }
+
+    pub(crate) fn wake_all(&self) {
+        self.queues.borrow().keys().for_each(|label| self.wake(label));
+    }
+
     pub(crate) fn wake(&self, label: &str) {
-        if let Some(queue) = self.0.borrow().get(label) {
+        if let Some(queue) = self.queues.borrow().get(label) {
             queue.iter().filter(|waiter| !waiter.takes_turns()).for_each(|waiter| waiter.ready.notify_one());
             wake_first(queue);
         }
@@ -270,6 +327,13 @@ pub(crate) struct Registration<'a> {
     waiters: &'a Waiters,
     pub(crate) waiter: Rc<Waiter>,
     labels: HashSet<String>,
+    _announced: Vec<Announced>,
+}
+
+impl Registration<'_> {
+    pub(crate) fn wake_queues(&self) {
+        self.labels.iter().for_each(|label| self.waiters.wake(label));
+    }
 }
 
 impl Drop for Registration<'_> {
@@ -277,7 +341,7 @@ impl Drop for Registration<'_> {
         self.waiter.is_claimed.set(true);
         self.waiter.is_trying.set(false);
         self.waiter.tried.notify_waiters();
-        let mut queues = self.waiters.0.borrow_mut();
+        let mut queues = self.waiters.queues.borrow_mut();
         for label in &self.labels {
             let Some(queue) = queues.get_mut(label) else { continue };
             queue.retain(|waiter| !Rc::ptr_eq(waiter, &self.waiter));

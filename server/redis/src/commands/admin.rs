@@ -1,7 +1,7 @@
 //! Commands about the server.
 
 use crate::args::{Args, text};
-use crate::error::{Result, ensure, fail, wrong_arity};
+use crate::error::{Result, ensure, wrong_arity};
 use crate::keyspace::Keyspace;
 use crate::reply::{OK, Reply};
 use crate::settings::{self, Settings};
@@ -28,10 +28,6 @@ pub(super) async fn ping(_: &mut Keyspace, args: Args<'_>) -> Result<Reply> {
 pub(super) async fn time(_: &mut Keyspace, _: Args<'_>) -> Result<Reply> {
     let now = unix_time();
     Ok(Reply::pair(now.as_secs().to_string(), now.subsec_micros().to_string()))
-}
-
-pub(super) async fn cluster(_: &mut Keyspace, _: Args<'_>) -> Result<Reply> {
-    fail("This instance has cluster support disabled")
 }
 
 pub(super) async fn role(_: &mut Keyspace, _: Args<'_>) -> Result<Reply> {

@@ -10,6 +10,7 @@ use crate::error::{Result, SYNTAX, ensure, fail};
 use crate::keyspace::Keyspace;
 use crate::reply::Reply;
 use crate::store::Member;
+use crate::store::stored_key;
 
 pub(super) async fn xack(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply> {
     let mut acknowledged = 0;
@@ -40,10 +41,14 @@ pub(super) async fn xpending(db: &mut Keyspace, mut args: Args<'_>) -> Result<Re
 async fn summarize(db: &mut Keyspace, key: &Bytes, name: &Bytes) -> Result<Reply> {
     Group::require(db, key, name).await?;
     let from = "FROM @.stream_pending WHERE key = $1 AND group_name = $2";
-    let counts = db.sql.query(&format!("SELECT consumer, count(*) {from} GROUP BY 1 ORDER BY 1"), &[key, name]).await?;
+    let counts = db
+        .sql
+        .query(&format!("SELECT consumer, count(*) {from} GROUP BY 1 ORDER BY 1"), &[&*stored_key(key), name])
+        .await?;
     let mut summary = vec![Reply::Integer(counts.iter().map(|row| row.integer(1)).sum())];
     for order in ["ASC", "DESC"] {
-        let row = db.sql.first(&format!("SELECT id {from} ORDER BY id {order} LIMIT 1"), &[key, name]).await?;
+        let row =
+            db.sql.first(&format!("SELECT id {from} ORDER BY id {order} LIMIT 1"), &[&*stored_key(key), name]).await?;
         summary.push(row.map(|row| stream_id::format(row.stream_id(0))).into());
     }
     let consumers = counts.iter().map(|row| Reply::pair(row.bytes(0), row.integer(1).to_string()));

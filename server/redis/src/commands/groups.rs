@@ -9,9 +9,11 @@ use crate::error::{Error, Result, ensure, fail};
 use crate::keyspace::{Entry, Keyspace, Kind};
 use crate::reply::{OK, Reply};
 use crate::sql::{Param, Row, Time};
+use crate::store::stored_key;
 
 pub(super) struct Group {
     pub(super) stream: Stream,
+    stored_key: Bytes,
     pub(super) name: Bytes,
     /// The last entry that was delivered.
     pub(super) last_id: StreamId,
@@ -39,9 +41,10 @@ impl Group {
     pub(super) async fn find(db: &mut Keyspace, key: &Bytes, name: &Bytes) -> Result<Option<Self>> {
         let Some(stream) = Stream::find(db, key).await? else { return Ok(None) };
         let sql = "SELECT last_id, coalesce(entries_read, -1) FROM @.stream_group WHERE key = $1 AND group_name = $2";
-        let Some(row) = db.sql.first(sql, &[key, name]).await? else { return Ok(None) };
+        let stored_key = stored_key(key).into_owned();
+        let Some(row) = db.sql.first(sql, &[&stored_key, name]).await? else { return Ok(None) };
         let entries_read = Some(row.integer(1)).filter(|read| *read >= 0);
-        Ok(Some(Self { stream, name: name.clone(), last_id: row.stream_id(0), entries_read }))
+        Ok(Some(Self { stream, stored_key, name: name.clone(), last_id: row.stream_id(0), entries_read }))
     }
 
     pub(super) async fn require(db: &mut Keyspace, key: &Bytes, name: &Bytes) -> Result<Self> {
@@ -50,7 +53,7 @@ impl Group {
 
     /// Returns the parameters of a statement that has the key as `$1` and the group as `$2`.
     pub(super) fn params<'a>(&'a self, others: &[&'a dyn Param]) -> Vec<&'a dyn Param> {
-        [&[&self.stream.entry.key as &dyn Param, &self.name], others].concat()
+        [&[&self.stored_key as &dyn Param, &self.name], others].concat()
     }
 
     pub(super) fn set_position(&self, db: &mut Keyspace, id: StreamId, entries_read: Option<i64>) {
@@ -155,6 +158,7 @@ pub(super) async fn xgroup(db: &mut Keyspace, mut args: Args<'_>) -> Result<Repl
         b"-" | b"+" if action == "SETID" => stream_id::parse_start(operand),
         id => stream_id::parse(id),
     };
+    let stored = &*stored_key(key);
     let reply = match (action, Group::find(db, key, name).await?) {
         ("CREATE", Some(_)) => {
             return id.and(Err(Error::Command("BUSYGROUP Consumer Group name already exists".to_owned())));
@@ -165,14 +169,16 @@ pub(super) async fn xgroup(db: &mut Keyspace, mut args: Args<'_>) -> Result<Repl
             if last_id.is_none() {
                 db.create(Entry::new(key, Kind::Stream));
             }
-            db.sql.queue("INSERT INTO @.stream_group VALUES ($1, $2, $3, $4)", &[key, name, &id, &entries_read]);
+            db.sql.queue("INSERT INTO @.stream_group VALUES ($1, $2, $3, $4)", &[stored, name, &id, &entries_read]);
             OK
         }
         ("DESTROY", None) => return Ok(false.into()),
         (_, None) => return Err(missing_in_stream(key, name)),
-        ("DESTROY", _) => {
-            db.sql.execute("DELETE FROM @.stream_group WHERE key = $1 AND group_name = $2", &[key, name]).await?.into()
-        }
+        ("DESTROY", _) => db
+            .sql
+            .execute("DELETE FROM @.stream_group WHERE key = $1 AND group_name = $2", &[stored, name])
+            .await?
+            .into(),
         ("SETID", Some(group)) => {
             group.set_position(db, id?, entries_read);
             OK
@@ -180,10 +186,10 @@ pub(super) async fn xgroup(db: &mut Keyspace, mut args: Args<'_>) -> Result<Repl
         ("CREATECONSUMER", Some(group)) => return Ok(group.create_consumer(db, operand).await?.into()),
         _ => {
             let delete = |table| format!("DELETE FROM @.{table} WHERE key = $1 AND group_name = $2 AND consumer = $3");
-            if db.sql.execute(&delete("stream_consumer"), &[key, name, operand]).await? == 0 {
+            if db.sql.execute(&delete("stream_consumer"), &[stored, name, operand]).await? == 0 {
                 return Ok(Reply::Integer(0));
             }
-            db.sql.execute(&delete("stream_pending"), &[key, name, operand]).await?.into()
+            db.sql.execute(&delete("stream_pending"), &[stored, name, operand]).await?.into()
         }
     };
     db.event('t', &format!("xgroup-{}", action.to_ascii_lowercase()), key);

@@ -70,7 +70,7 @@ pub(super) async fn info(db: &mut Keyspace, args: Args<'_>) -> Result<Reply> {
                     lines.add(format_args!("errorstat_{code}"), format_args!("count={count}"));
                 }
             }
-            "Cluster" => lines.add("cluster_enabled", 0),
+            "Cluster" => lines.add("cluster_enabled", u8::from(server.settings.get().is_cluster)),
             _ => {
                 for (number, usage) in eviction::usage(db).await?.iter().enumerate().filter(|(_, usage)| usage.keys > 0)
                 {
@@ -91,7 +91,7 @@ fn identity(db: &Keyspace, lines: &mut Lines) {
     let uptime = db.server.started.elapsed().as_secs();
     lines.add("redis_version", REDIS_VERSION);
     lines.add("cairn_version", env!("CARGO_PKG_VERSION"));
-    lines.add("redis_mode", "standalone");
+    lines.add("redis_mode", db.server.settings.get().mode());
     lines.add("os", format_args!("{} {}", std::env::consts::OS, std::env::consts::ARCH));
     lines.add("arch_bits", usize::BITS);
     lines.add("process_id", std::process::id());

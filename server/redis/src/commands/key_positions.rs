@@ -49,10 +49,16 @@ impl Command {
 }
 
 impl Call {
-    pub(crate) fn keys(&self) -> Vec<&Bytes> {
+    /// Returns the keys whose positions depend on no other argument.
+    pub(crate) fn fixed_keys(&self) -> impl Iterator<Item = &Bytes> {
         let (words, [first, last, step]) = (&self.words[..], self.command.fixed_keys());
         let last = if last < 0 { words.len() as i64 + last } else { last };
         let fixed = words.get(first as usize..=last as usize).filter(|_| step > 0).unwrap_or_default();
+        fixed.iter().step_by(step.max(1) as usize)
+    }
+
+    pub(crate) fn keys(&self) -> Vec<&Bytes> {
+        let words = &self.words[..];
         let is = |at: usize, keyword: &str| words[at].eq_ignore_ascii_case(keyword.as_bytes());
         let movable = self.command.movable_keys().and_then(|movable| match movable {
             Movable::Counted(at) => words.get(at + 1..)?.get(..usize::try_from(integer(&words[at]).ok()?).ok()?),
@@ -66,6 +72,6 @@ impl Call {
                 words.get(at..=at)
             }
         });
-        fixed.iter().step_by(step.max(1) as usize).chain(movable.unwrap_or_default()).collect()
+        self.fixed_keys().chain(movable.unwrap_or_default()).collect()
     }
 }

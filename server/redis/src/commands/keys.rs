@@ -10,7 +10,7 @@ use crate::keyspace::Keyspace;
 use crate::reply::{OK, Reply};
 use crate::schema::DATABASES;
 use crate::sql::Time;
-use crate::{store, tracking};
+use crate::{cluster, store, tracking};
 
 const SAME_OBJECT: &str = "source and destination objects are the same";
 
@@ -116,7 +116,9 @@ pub(super) async fn swapdb(db: &mut Keyspace, mut args: Args<'_>) -> Result<Repl
     for database in [first, second] {
         db.sql.database = database;
         if first != second && can_query(db).await? {
-            keys.extend(db.sql.query("SELECT key FROM @.keys", &[]).await?.iter().map(|row| row.bytes(0)));
+            for row in db.sql.query("SELECT key FROM @.keys", &[]).await? {
+                keys.insert(store::whole_key(db, row.bytes(0)).await?);
+            }
         }
     }
     let spare = (first, &Bytes::copy_from_slice(&rand::random::<[u8; 32]>()));
@@ -161,13 +163,16 @@ async fn count_keys(db: &mut Keyspace) -> Result<i64> {
 }
 
 pub(super) async fn dbsize(db: &mut Keyspace, _: Args<'_>) -> Result<Reply> {
+    if cluster::divides(&db.server, db.sql.database) {
+        return super::scan::count_own_keys(db).await.map(Reply::from);
+    }
     Ok(count_keys(db).await?.into())
 }
 
 pub(super) async fn randomkey(db: &mut Keyspace, _: Args<'_>) -> Result<Reply> {
     let count @ 1.. = count_keys(db).await? else { return Ok(Reply::Null) };
     let offset: i64 = rand::random_range(0..count);
-    let sql = "SELECT key FROM @.keys WHERE (expires_at < $1) IS NOT TRUE OFFSET $2 LIMIT 1";
+    let sql = "SELECT coalesce(long_key, key) FROM @.keys WHERE (expires_at < $1) IS NOT TRUE OFFSET $2 LIMIT 1";
     Ok(db.sql.first(sql, &[&Time(db.now()), &offset]).await?.map(|row| row.bytes(0)).into())
 }
 

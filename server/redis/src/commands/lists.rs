@@ -123,7 +123,7 @@ pub(super) async fn lmove(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply
 pub(super) async fn lrange(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply> {
     let (key, start, stop) = (args.next()?, args.integer()?, args.integer()?);
     let Some(list) = db.find(key, Kind::List).await? else { return Ok(Reply::Array(Vec::new())) };
-    list.values(db, index_range(start, stop, list.count)).await.map(Reply::Array)
+    list.packed_values(db, index_range(start, stop, list.count)).await
 }
 
 pub(super) async fn lindex(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply> {

@@ -33,6 +33,7 @@ mod stream_reads;
 mod streams;
 mod strings;
 mod table;
+mod topology;
 
 use std::cell::Cell;
 use std::pin::Pin;
@@ -98,6 +99,11 @@ impl Command {
 
     fn only_reads_data(&self) -> bool {
         !self.has(WRITE) && self.uses_data()
+    }
+
+    /// Returns whether the reply depends only on the arguments, so that the command needs no transaction.
+    pub(crate) fn is_echo(&self) -> bool {
+        matches!(self.name, "ping" | "echo")
     }
 
     pub(crate) fn grows(&self) -> bool {
@@ -196,8 +202,12 @@ impl Call {
         if self.command.grows() { check_memory(server) } else { Ok(()) }
     }
 
-    pub(crate) async fn run(&self, db: &mut Keyspace) -> Result<Reply> {
+    pub(crate) fn track_reads(&self, db: &Keyspace) {
         tracking::note_reads(db, || if self.command.only_reads_data() { self.keys() } else { Vec::new() });
+    }
+
+    pub(crate) async fn run(&self, db: &mut Keyspace) -> Result<Reply> {
+        self.track_reads(db);
         let started = Instant::now();
         db.client.is_reading.set(self.command.only_reads_data());
         let result = (self.command.handler)(db, self.args()).await;

@@ -5,7 +5,7 @@ use crate::error::{Result, ensure};
 use crate::glob;
 use crate::keyspace::Keyspace;
 use crate::notifications::Event;
-use crate::pubsub::Scope;
+use crate::pubsub::{Scope, Subscriptions};
 use crate::reply::Reply;
 
 /// Limits the time of matching a channel with patterns.
@@ -25,6 +25,9 @@ pub(super) async fn publish(db: &mut Keyspace, mut args: Args<'_>, scope: Scope)
 pub(super) async fn pubsub(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply> {
     let (subscriptions, action) = (&db.server.subscriptions, args.keyword().unwrap_or_default());
     let scope = if action.starts_with("SHARD") { Scope::Shard } else { Scope::Channel };
+    // The clients of Redis Cluster add up the counts of all instances.
+    let count =
+        if db.server.settings.get().is_cluster { Subscriptions::local_subscribers } else { Subscriptions::subscribers };
     match (action.as_str(), args.rest) {
         ("CHANNELS" | "SHARDCHANNELS", []) => Ok(Reply::array(subscriptions.names(scope))),
         ("CHANNELS" | "SHARDCHANNELS", [pattern]) => {
@@ -32,7 +35,7 @@ pub(super) async fn pubsub(db: &mut Keyspace, mut args: Args<'_>) -> Result<Repl
             Ok(Reply::array(subscriptions.names(scope).iter().filter(|name| glob::matches(pattern, name))))
         }
         ("NUMSUB" | "SHARDNUMSUB", names) => Ok(Reply::Array(
-            names.iter().flat_map(|name| [name.into(), subscriptions.subscribers(scope, name).into()]).collect(),
+            names.iter().flat_map(|name| [name.into(), count(subscriptions, scope, name).into()]).collect(),
         )),
         ("NUMPAT", []) => Ok(subscriptions.names(Scope::Pattern).len().into()),
         (other, _) => args.bad_subcommand(other, &["CHANNELS", "SHARDCHANNELS", "NUMPAT"]),

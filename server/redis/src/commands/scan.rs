@@ -9,12 +9,13 @@ use bytes::Bytes;
 use sha1::{Digest, Sha1};
 
 use super::keys::can_query;
+use super::topology::wait_for_map;
 use crate::args::{Args, text};
 use crate::error::{Error, Result, SYNTAX, ensure, fail};
-use crate::glob;
 use crate::keyspace::{Entry, Keyspace, Kind};
 use crate::reply::{Reply, format_double};
-use crate::store::{Member, PAGE_MEMBERS};
+use crate::store::{Member, PAGE_MEMBERS, whole_key};
+use crate::{cluster, glob};
 
 /// The size of each of the two generations of remembered cursors.
 const CURSOR_BYTES_MAX: usize = 4 << 20;
@@ -117,7 +118,17 @@ impl Scan {
 
     /// Appends the matches of a page to `found`. Returns the name after the page.
     async fn collect(&self, db: &mut Keyspace, start: Bytes, found: &mut Vec<Reply>) -> Result<Option<Bytes>> {
-        let (page, next) = self.read(db, start, self.count).await?;
+        let (mut page, next) = self.read(db, start, self.count).await?;
+        if self.entry.is_none() {
+            for key in &mut page {
+                key.name = whole_key(db, std::mem::take(&mut key.name)).await?;
+            }
+            // The clients of Redis Cluster combine the keys of all instances.
+            if cluster::divides(&db.server, db.sql.database) {
+                wait_for_map(db).await?;
+                page.retain(|key| db.server.cluster.owns(&key.name));
+            }
+        }
         for Member { name, value, score } in
             page.into_iter().filter(|member| glob::matches(&self.pattern, &member.name))
         {
@@ -153,6 +164,18 @@ pub(super) async fn keys(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply>
         next = scan.collect(db, start, &mut found).await?;
     }
     Ok(Reply::Array(found))
+}
+
+/// Counts the keys that `KEYS *` would return.
+pub(super) async fn count_own_keys(db: &mut Keyspace) -> Result<usize> {
+    let scan = Scan { entry: None, pattern: "*".into(), count: PAGE_MEMBERS, type_name: None };
+    let (mut count, mut next) = (0, Some(Bytes::new()));
+    while let Some(start) = next {
+        let mut found = Vec::new();
+        next = scan.collect(db, start, &mut found).await?;
+        count += found.len();
+    }
+    Ok(count)
 }
 
 pub(super) async fn scan_members(db: &mut Keyspace, mut args: Args<'_>, kind: Kind) -> Result<Reply> {

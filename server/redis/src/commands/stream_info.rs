@@ -11,6 +11,7 @@ use crate::keyspace::Keyspace;
 use crate::reply::Reply;
 use crate::sql::Row;
 use crate::store::End;
+use crate::store::stored_key;
 
 const ALL_IDS: (StreamId, StreamId) = (0, StreamId::MAX);
 
@@ -22,7 +23,9 @@ struct Consumer {
 
 async fn groups(db: &mut Keyspace, key: &Bytes) -> Result<Vec<Group>> {
     let mut groups = Vec::new();
-    for row in db.sql.query("SELECT group_name FROM @.stream_group WHERE key = $1 ORDER BY 1", &[key]).await? {
+    for row in
+        db.sql.query("SELECT group_name FROM @.stream_group WHERE key = $1 ORDER BY 1", &[&*stored_key(key)]).await?
+    {
         groups.extend(Group::find(db, key, &row.bytes(0)).await?);
     }
     Ok(groups)

@@ -248,6 +248,7 @@ commands! {
         "watch", -2, [CONNECTION], admin::of_connection();
     }
     connection {
+        "asking", 1, [NO_SCRIPT], topology::routing_mode();
         "auth", -2, [CONNECTION], admin::of_connection();
         "client", -2, [NO_SCRIPT], clients::client();
         "command", -1, [], introspection::command();
@@ -255,12 +256,14 @@ commands! {
         "hello", -1, [CONNECTION], admin::of_connection();
         "ping", -1, [], admin::ping();
         "quit", -1, [CONNECTION], admin::of_connection();
+        "readonly", 1, [NO_SCRIPT], topology::routing_mode();
+        "readwrite", 1, [NO_SCRIPT], topology::routing_mode();
         "reset", 1, [CONNECTION], admin::of_connection();
         "select", 2, [ALONE], keys::select();
         "wait", 3, [NO_SCRIPT], admin::wait();
     }
     admin {
-        "cluster", -2, [NO_SCRIPT], admin::cluster();
+        "cluster", -2, [NO_SCRIPT], topology::cluster();
         "config", -2, [WRITE, NO_SCRIPT], admin::config();
         "info", -1, [READ, ALONE], info::info();
         "latency", -2, [], introspection::latency();
@@ -272,5 +275,5 @@ commands! {
 }
 
 /// The other commands of Redis 7.0.
-pub(super) const UNSUPPORTED: &str = "acl asking bgrewriteaof bgsave debug failover lastsave lolwut migrate module \
-    monitor pfdebug pfselftest psync readonly readwrite replconf replicaof save shutdown slaveof sync";
+pub(super) const UNSUPPORTED: &str = "acl bgrewriteaof bgsave debug failover lastsave lolwut migrate module \
+    monitor pfdebug pfselftest psync replconf replicaof save shutdown slaveof sync";

@@ -1,16 +1,13 @@
 //! Commands share transactions, and therefore row accesses and WAL syncs.
 //!
-//! The writers of one role queue up. The first runs all their commands in its own session, while the next batch forms.
-//! That transaction never waits for a lock. If it fails, each client runs its pipeline itself. If that fails too, each
-//! command runs alone, so that only its own client waits or gets the error.
+//! A pipeline first joins a [shared](super::shared) transaction, which never waits for a key. If that fails, the client
+//! runs its pipeline itself. If that fails too, each command runs alone, so that only its own client waits or gets the
+//! error.
 
-use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use rustc_hash::FxHashMap;
-use tokio::sync::Mutex;
-
-use super::{Connection, socket};
+use super::Connection;
+use crate::awaited_keys::wait_for_acknowledgement;
 use crate::client::Client;
 use crate::commands::Call;
 use crate::error::{Error, Result};
@@ -21,68 +18,54 @@ use crate::waiters;
 
 /// A batch ends once it has read this much, so that its replies can be sent and freed.
 const FETCHED_BYTES_MAX: usize = 4 << 20;
+/// The keys of the next commands are read together, until they are this many.
+const PREFETCH_KEYS: usize = 64;
 
-/// The queues of writers, by role.
-#[derive(Default)]
-pub(crate) struct WriteQueues {
-    by_role: RefCell<FxHashMap<i64, Rc<WriteQueue>>>,
-    /// Whether some keys are on other shards, where a shared transaction would be a distributed one.
-    pub(crate) is_distributed: Cell<bool>,
-}
+/// A client and its commands.
+type Part<'a> = (&'a Rc<Client>, &'a [Call]);
 
-#[derive(Default)]
-struct WriteQueue {
-    pipelines: RefCell<Vec<Rc<Pipeline>>>,
-    turn: Mutex<()>,
-}
-
-/// The commands that one client has sent together.
-struct Pipeline {
-    client: Rc<Client>,
-    calls: Vec<Call>,
-    is_taken: Cell<bool>,
-    /// The replies of the commands that have run. It stays `None` if the outcome is unknown.
-    replies: Cell<Option<Vec<Reply>>>,
-}
-
-impl WriteQueue {
-    async fn run(&self, db: &mut Keyspace, pipeline: &Rc<Pipeline>) -> Result<Vec<Reply>> {
-        self.pipelines.borrow_mut().push(pipeline.clone());
-        let _turn = self.turn.lock().await;
-        if !pipeline.is_taken.get() {
-            if self.pipelines.borrow().len() > 1 {
-                // Lets the clients whose requests have arrived join.
-                tokio::task::yield_now().await;
-            }
-            if db.sql.inner.is_closed() {
-                self.pipelines.borrow_mut().retain(|queued| !Rc::ptr_eq(queued, pipeline));
-                return Err(socket::closed());
-            }
-            let pipelines = self.pipelines.take();
-            pipelines.iter().for_each(|pipeline| pipeline.is_taken.set(true));
-            let parts: Vec<_> = pipelines.iter().map(|pipeline| (&pipeline.client, &pipeline.calls[..])).collect();
-            let mut replies = run_together(db, &parts, Access::Write, Wait::Never).await?.into_iter();
-            for pipeline in &pipelines {
-                pipeline.replies.set(Some(replies.by_ref().take(pipeline.calls.len()).collect()));
-            }
-        }
-        pipeline.replies.take().ok_or_else(socket::closed)
+/// Prefetches the keys of the next commands that use the selected database. Returns the number of those commands.
+async fn prefetch(db: &mut Keyspace, calls: &[Call], later: &[Part<'_>]) -> Result<usize> {
+    if !db.can_prefetch().await? {
+        return Ok(usize::MAX);
     }
+    let (database, mut keys, mut covered) = (db.sql.database, Vec::with_capacity(PREFETCH_KEYS), 0);
+    let later = later.iter().take_while(|(client, _)| client.database.get() == database);
+    for call in calls.iter().chain(later.flat_map(|(_, calls)| *calls)) {
+        keys.extend(call.fixed_keys());
+        covered += 1;
+        if keys.len() >= PREFETCH_KEYS {
+            break;
+        }
+    }
+    db.prefetch(&mut keys).await.map(|()| covered)
 }
 
 /// Runs some or all of the commands in one transaction, and returns their replies. Runs none if a statement fails.
-async fn run_together(
+pub(super) async fn run_together(
     db: &mut Keyspace,
-    parts: &[(&Rc<Client>, &[Call])],
+    parts: &[Part<'_>],
     access: Access,
     wait: Wait,
 ) -> Result<Vec<Reply>> {
     let work = async |db: &mut Keyspace| {
         let mut replies = Vec::with_capacity(parts.iter().map(|(_, calls)| calls.len()).sum());
-        let own = db.client.clone();
-        'batch: for (client, calls) in parts {
+        let (own, mut prefetched) = (db.client.clone(), 0);
+        // A tracking client must hear of every write after the snapshot.
+        for (client, calls) in
+            parts.iter().filter(|(client, _)| access == Access::Read && client.tracking.borrow().is_some())
+        {
+            db.client = Rc::clone(client);
+            calls.iter().for_each(|call| call.track_reads(db));
+        }
+        'batch: for (part, (client, calls)) in parts.iter().enumerate() {
             (db.sql.database, db.client) = (client.database.get(), Rc::clone(client));
-            for call in *calls {
+            for (position, call) in calls.iter().enumerate() {
+                if prefetched == 0 {
+                    db.trim_cache().await?;
+                    prefetched = prefetch(db, &calls[position..], &parts[part + 1..]).await?;
+                }
+                prefetched -= 1;
                 replies.push(call.run_nested(db).await?);
                 waiters::serve(db).await?;
                 if db.transaction.served.needs_commit() || db.sql.quota.fetched > FETCHED_BYTES_MAX {
@@ -124,18 +107,37 @@ impl Connection {
 
     /// Runs the pipelined commands, and buffers their replies.
     pub(super) async fn run_batch(&mut self) -> Result<()> {
+        if self.batch.is_empty() {
+            return Ok(());
+        }
         let mut calls = std::mem::take(&mut self.batch);
         let access = calls.iter().map(|call| call.command.access()).fold(Access::Read, Access::max);
-        if access == Access::Write
-            && let Some(queue) = self.write_queue()
-        {
-            let (is_taken, replies) = Default::default();
-            let pipeline = Rc::new(Pipeline { client: self.client.clone(), calls, is_taken, replies });
-            let replies = queue.run(self.db()?, &pipeline).await?;
-            calls = Rc::try_unwrap(pipeline).map_or_else(|shared| shared.calls.clone(), |own| own.calls);
+        let (db, pipeline) = (self.db.as_mut().ok_or_else(super::socket::closed)?, &self.pipeline);
+        if calls.iter().all(|call| call.command.is_echo()) {
+            db.sql.confirm().await?;
+            for call in calls.drain(..) {
+                self.socket.send(call.run(db).await.or_else(Error::into_reply)?).await?;
+            }
+        } else if let Some(queue) = self.server.shared_queues.find(db, access) {
+            wait_for_acknowledgement(&self.server, &self.client).await;
+            pipeline.calls.set(calls);
+            queue.run(db, pipeline, access).await?;
+            let mut replies = pipeline.replies.take();
+            calls = pipeline.calls.take();
             calls.drain(..replies.len());
-            self.socket.send_all(replies).await?;
+            for reply in replies.drain(..) {
+                self.socket.send(reply).await?;
+            }
+            pipeline.replies.replace(replies);
         }
+        if !calls.is_empty() {
+            Box::pin(self.run_in_own_session(&mut calls, access)).await?;
+        }
+        self.batch = calls;
+        Ok(())
+    }
+
+    async fn run_in_own_session(&mut self, calls: &mut Vec<Call>, access: Access) -> Result<()> {
         while calls.len() > 1 && self.db()?.sql.quota.shared_role.is_some() {
             let client = self.client.clone();
             let replies = run_together(self.db()?, &[(&client, &calls[..])], access, Wait::ForFirstKey).await?;
@@ -154,15 +156,6 @@ impl Connection {
                 self.socket.send_all(std::mem::take(&mut replies)).await?;
             }
         }
-        self.batch = calls;
         Ok(())
-    }
-
-    /// On a follower each statement is a round trip, so its clients do better in parallel.
-    fn write_queue(&self) -> Option<Rc<WriteQueue>> {
-        let (session, queues) = (&self.db.as_ref()?.sql, &self.server.write_queues);
-        let is_local = session.inner.is_direct() && !session.inner.is_closed() && !queues.is_distributed.get();
-        let role = session.quota.shared_role.filter(|_| is_local)?;
-        Some(queues.by_role.borrow_mut().entry(role).or_default().clone())
     }
 }

@@ -22,6 +22,9 @@ impl Connection {
         let mut timeout = pin!(sleep(blocked.timeout.unwrap_or(Duration::MAX)));
         let registration = server.waiters.register(self.db()?, call, blocked);
         let waiter = &*registration.waiter;
+        // Until a peer knows of the waiter, it reports no write. Another attempt therefore follows the announcement.
+        let presence = &server.subscriptions.presence;
+        let (mut announcement, mut is_announced) = (pin!(presence.wait_for_peers()), !presence.has_peers());
         loop {
             while waiter.is_claimed.replace(true) {
                 match waiter.result.take() {
@@ -48,6 +51,10 @@ impl Connection {
                     woken = self.wait() => woken?,
                     () = &mut timeout => break true,
                     () = waiter.ready.notified() => break false,
+                    () = &mut announcement, if !is_announced => {
+                        is_announced = true;
+                        registration.wake_queues();
+                    }
                     () = &mut poll => break false,
                 }
             };

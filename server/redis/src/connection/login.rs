@@ -60,7 +60,7 @@ impl Connection {
             ("version", REDIS_VERSION.into()),
             ("proto", protocol.into()),
             ("id", self.client.id.into()),
-            ("mode", "standalone".into()),
+            ("mode", self.server.settings.get().mode().into()),
             ("role", "master".into()),
             ("modules", Reply::Array(Vec::new())),
         ]))

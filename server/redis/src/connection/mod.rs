@@ -4,24 +4,27 @@ mod batch;
 mod blocking;
 mod login;
 mod multi;
+mod shared;
 mod socket;
 mod subscribe;
 
+use std::pin::Pin;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-pub(crate) use self::batch::WriteQueues;
 pub(crate) use self::multi::Watches;
 use self::multi::{Queue, Watched};
+use self::shared::Pipeline;
+pub(crate) use self::shared::SharedQueues;
 use self::socket::Socket;
 use crate::client::Client;
 use crate::commands::Call;
 use crate::error::{Error, Result, fail};
 use crate::keyspace::Keyspace;
 use crate::reply::{OK, Reply};
-use crate::{ByteStream, Peer, Server, eviction};
+use crate::{ByteStream, Peer, Server, cluster, eviction};
 
 /// How many pipelined commands share a transaction, and therefore a WAL sync.
 const BATCH_COMMANDS_MAX: usize = 512;
@@ -36,17 +39,30 @@ struct Connection {
     db: Option<Keyspace>,
     /// Pipelined commands that have yet to run.
     batch: Vec<Call>,
+    /// They are here while another client may run them.
+    pipeline: Rc<Pipeline>,
     /// The commands since `MULTI`.
     queue: Option<Queue>,
     watched: Watched,
     is_quitting: bool,
 }
 
-pub(crate) async fn serve(server: Rc<Server>, stream: Box<dyn ByteStream>, peer: Peer) -> Result<()> {
+/// The future is boxed, so that its code is compiled in this crate, where the commands can be inlined into it.
+#[inline(never)]
+pub(crate) fn serve(
+    server: Rc<Server>,
+    stream: Box<dyn ByteStream>,
+    peer: Peer,
+) -> Pin<Box<dyn Future<Output = Result<()>>>> {
+    Box::pin(serve_client(server, stream, peer))
+}
+
+async fn serve_client(server: Rc<Server>, stream: Box<dyn ByteStream>, peer: Peer) -> Result<()> {
     let client = server.clients.add(peer);
     let socket = Socket::new(stream, client.clone(), server.clone());
     let (db, batch, queue, watched, is_quitting) = Default::default();
-    let mut connection = Connection { server, client, peer, socket, db, batch, queue, watched, is_quitting };
+    let pipeline = Rc::new(Pipeline::new(client.clone()));
+    let mut connection = Connection { server, client, peer, socket, db, batch, pipeline, queue, watched, is_quitting };
     if let Err(error) = connection.run().await {
         connection.socket.send(error.into_reply()?).await?;
     }
@@ -101,25 +117,31 @@ impl Connection {
         let is_exec = words[0].eq_ignore_ascii_case(b"exec");
         let server = self.server.clone();
         match Call::admit(words, &server, |call| self.admit(call)) {
-            Err(Error::Command(reason)) if is_exec => {
-                self.run_batch().await?;
-                (self.queue, self.watched) = Default::default();
-                let reason = reason.trim_start_matches("ERR ");
-                self.reply(Reply::Error(format!("EXECABORT Transaction discarded because of: {reason}"))).await
-            }
             Ok(call) if call.command.can_share_transaction() && self.may_batch() => {
                 self.batch.push(call);
-                if self.batch.len() >= BATCH_COMMANDS_MAX { self.run_batch().await } else { Ok(()) }
+                if self.batch.len() >= BATCH_COMMANDS_MAX { Box::pin(self.run_batch()).await } else { Ok(()) }
             }
-            call => {
-                self.run_batch().await?;
-                if let (Some(queue), Err(_)) = (&mut self.queue, &call) {
-                    queue.has_failed = true;
-                }
-                let reply = Box::pin(async { self.run_counted(call?).await }).await;
-                self.reply(reply.or_else(Error::into_reply)?).await
-            }
+            call => Box::pin(self.run_after_batch(call, is_exec)).await,
         }
+    }
+
+    async fn run_after_batch(&mut self, call: Result<Call>, is_exec: bool) -> Result<()> {
+        self.run_batch().await?;
+        if let (Some(queue), Err(_)) = (&mut self.queue, &call) {
+            queue.has_failed = true;
+        }
+        let reply = match call {
+            Ok(call) => self.run_counted(call).await.or_else(Error::into_reply)?,
+            Err(Error::Command(reason)) if is_exec => {
+                (self.queue, self.watched) = Default::default();
+                Reply::Error(format!(
+                    "EXECABORT Transaction discarded because of: {}",
+                    reason.trim_start_matches("ERR ")
+                ))
+            }
+            Err(error) => error.into_reply()?,
+        };
+        self.reply(reply).await
     }
 
     fn may_batch(&self) -> bool {
@@ -155,6 +177,13 @@ impl Connection {
         }
         if self.queue.is_some() && (name.ends_with("subscribe") || matches!(name, "auth" | "hello")) {
             return fail("Command not allowed inside a transaction");
+        }
+        // A transaction stays on the instance of its first key.
+        if cluster::divides(&self.server, self.client.database.get())
+            && self.watched.is_empty()
+            && self.queue.as_ref().is_none_or(Queue::is_empty)
+        {
+            self.server.cluster.check_owner(&call)?;
         }
         call.check_memory(&self.server).map(|()| call)
     }

@@ -8,6 +8,7 @@ use std::task::{Context, Poll};
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncReadExt, AsyncWrite};
 
+use crate::awaited_keys::wait_for_acknowledgement;
 use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::reply::Reply;
@@ -104,11 +105,15 @@ impl Socket {
 
     /// Writes the buffered replies, and the messages for a subscriber.
     pub(super) async fn flush(&mut self) -> Result<()> {
-        self.send_all(self.client.take_messages()).await?;
+        let messages = self.client.take_messages();
+        if !messages.is_empty() {
+            self.send_all(messages).await?;
+        }
         self.write().await
     }
 
     async fn write(&mut self) -> Result<()> {
+        wait_for_acknowledgement(&self.server, &self.client).await;
         let client = self.client.clone();
         self.server.stats.borrow_mut().output_bytes += self.output.len() as u64;
         tokio::select! {
@@ -125,6 +130,7 @@ impl Socket {
         while !self.output.is_empty() {
             match Pin::new(&mut self.stream).poll_write(context, &self.output)? {
                 Poll::Ready(0) => return Poll::Ready(Err(closed())),
+                Poll::Ready(written) if written == self.output.len() => self.output.clear(),
                 Poll::Ready(written) => self.output.advance(written),
                 Poll::Pending => break,
             }
@@ -139,7 +145,9 @@ impl Socket {
 
 /// Makes room for a read. Parsed values share the buffer, so a new one is allocated only when it is nearly full.
 fn reserve_for_read(buffer: &mut BytesMut) {
-    if buffer.capacity() - buffer.len() < BUFFER_BYTES / 2 {
+    // The start of the buffer is likely to be in the processor's cache.
+    let is_rewound = buffer.is_empty() && buffer.try_reclaim(BUFFER_BYTES);
+    if !is_rewound && buffer.capacity() - buffer.len() < BUFFER_BYTES / 2 {
         buffer.reserve(BUFFER_BYTES);
     }
 }

@@ -79,6 +79,11 @@ pub(super) fn to_lua(lua: &Lua, reply: Reply) -> Result<Value> {
         Reply::Set(items) if uses_resp3 => {
             tagged("set", dictionary(lua, items.into_iter().flat_map(|item| [item, Reply::Boolean(true)]))?)?
         }
+        Reply::Run(run) => sequence(lua, crate::store::values(&run).map(string))?,
+        Reply::Packed { runs, .. } => {
+            let runs = runs.iter().filter_map(|run| if let Reply::Run(run) = run { Some(&run[..]) } else { None });
+            sequence(lua, runs.flat_map(crate::store::values).map(string))?
+        }
         Reply::Boolean(flag) => Value::Boolean(flag),
         Reply::Status(text) => tagged("ok", string(&text)?)?,
         Reply::Error(text) => tagged("err", string(text.as_bytes())?)?,

@@ -6,6 +6,7 @@
 mod value;
 
 use std::io;
+use std::rc::Rc;
 
 use cairn_sql_access::{self as access, ClientAddress, Datum, Login, Mode, Notification, Rows, SqlError, Statement};
 use rustc_hash::FxHashMap;
@@ -26,6 +27,7 @@ const SETTINGS: [(&str, &str); 6] = [
     ("redis.packs_members", "on"),
 ];
 const QUEUED_MAX: usize = 64;
+const QUEUED_PARAMS_MAX: usize = 256;
 /// The memory of a row and of its part of a reply, besides its values.
 const ROW_OVERHEAD_BYTES: usize = 256;
 
@@ -57,9 +59,17 @@ impl Source {
                 access::Session::connect(stream, login).await
             }
         };
-        let (database, quota, statements, queued, params, failure) = Default::default();
-        Ok(Session { database, quota, inner: inner.map_err(sql_error)?, statements, queued, params, failure })
+        let (database, quota, existing, statements, queued, params, failure) = Default::default();
+        Ok(Session { database, quota, inner: inner.map_err(sql_error)?, existing, statements, queued, params, failure })
     }
+}
+
+/// A statement for one Redis database.
+struct Template {
+    database: u8,
+    sql: String,
+    statement: Statement,
+    parameters: usize,
 }
 
 pub(crate) struct Session {
@@ -67,10 +77,12 @@ pub(crate) struct Session {
     pub(crate) database: u8,
     pub(crate) quota: Quota,
     pub(crate) inner: access::Session,
+    /// The result of [`schema::existing`], with the schema version for which it holds.
+    pub(crate) existing: Option<(u64, Vec<u8>)>,
     /// By database and text.
-    statements: [FxHashMap<String, Statement>; schema::DATABASES as usize],
-    /// The statements that have yet to run, each with its number of parameters.
-    queued: Vec<(Statement, usize)>,
+    statements: [FxHashMap<String, Rc<Template>>; schema::DATABASES as usize],
+    /// The statements that have yet to run, each with its number of consecutive executions.
+    queued: Vec<(Rc<Template>, usize)>,
     params: Vec<Datum>,
     failure: Option<Error>,
 }
@@ -105,14 +117,41 @@ impl Session {
 
     /// Queues a statement. The next query or the commit reports its error.
     pub(crate) fn queue(&mut self, sql: &str, params: &[&dyn Param]) {
-        let statements = &mut self.statements[usize::from(self.database)];
-        let statement = statements.get(sql).cloned().unwrap_or_else(|| {
-            let types: Vec<_> = params.iter().map(|param| param.sql_type()).collect();
-            let statement = Statement::new(sql.replace('@', &schema::name(self.database)), &types);
-            statements.entry(sql.to_owned()).or_insert(statement).clone()
-        });
-        self.queued.push((statement, params.len()));
+        match self.queued.last_mut() {
+            Some((last, executions)) if last.database == self.database && last.sql == sql => *executions += 1,
+            _ => {
+                let template = self.template(sql, params);
+                self.queued.push((template, 1));
+            }
+        }
         self.params.extend(params.iter().map(|param| param.datum()));
+    }
+
+    fn template(&mut self, sql: &str, params: &[&dyn Param]) -> Rc<Template> {
+        let (database, statements) = (self.database, &mut self.statements[usize::from(self.database)]);
+        statements.get(sql).cloned().unwrap_or_else(|| {
+            let types: Vec<_> = params.iter().map(|param| param.sql_type()).collect();
+            let statement = Statement::new(sql.replace('@', &schema::name(database)), &types);
+            let template = Template { database, sql: sql.to_owned(), statement, parameters: types.len() };
+            statements.entry(sql.to_owned()).or_insert(Rc::new(template)).clone()
+        })
+    }
+
+    /// Runs a query of one row for each parameter in order, as far as that needs no wait and `sink` returns true. The
+    /// rows do not count against the quota.
+    pub(crate) async fn try_each(
+        &mut self,
+        sql: &str,
+        params: &[&impl Param],
+        mut sink: impl FnMut(Option<Row<&[Datum]>>) -> bool,
+    ) -> Result<()> {
+        let Some(first) = params.first() else { return Ok(()) };
+        self.run_queued(false).await?;
+        let template = self.template(sql, &[*first]);
+        let params: Vec<_> = params.iter().map(|param| param.datum()).collect();
+        let mut sink = |values: Option<&[Datum]>| sink(values.map(|values| Row { values, charge: None }));
+        let done = self.inner.try_batch(&template.statement, &params, &mut sink).await;
+        done.map(drop).map_err(|error| self.convert(error))
     }
 
     pub(crate) async fn query(&mut self, sql: &str, params: &[&dyn Param]) -> Result<Vec<Row>> {
@@ -146,7 +185,11 @@ impl Session {
 
     /// Runs the queued statements if they are many. This bounds the memory of a loop.
     pub(crate) async fn flush_if_full(&mut self) -> Result<()> {
-        if self.queued.len() >= QUEUED_MAX { self.send_queued().await } else { Ok(()) }
+        if self.queued.len() >= QUEUED_MAX || self.params.len() >= QUEUED_PARAMS_MAX {
+            let is_relayed = !self.inner.is_direct();
+            Box::pin(self.run_queued(is_relayed)).await?;
+        }
+        Ok(())
     }
 
     /// Runs statements without preparing them.
@@ -163,27 +206,39 @@ impl Session {
     /// Returns the rows of the last statement, if they are wanted.
     async fn run_queued(&mut self, wants_rows: bool) -> Result<Option<Rows>> {
         self.failure.take().map_or(Ok(()), Err)?;
-        let (mut result, mut start) = (Ok(None), 0);
-        for (index, (statement, count)) in self.queued.iter().enumerate() {
-            let params = &self.params[start..start + count];
-            start += count;
-            result = match wants_rows && index + 1 == self.queued.len() {
-                true => self.inner.run(statement, params).await.map(Some),
-                false => self.inner.queue(statement, params).await.map(|()| None),
-            };
-            if result.is_err() {
-                break;
-            }
+        if self.queued.is_empty() {
+            return Ok(None);
         }
+        let result = self.run_in_batches(wants_rows).await;
         self.queued.clear();
         self.params.clear();
         result.map_err(|error| self.convert(error))
     }
 
+    async fn run_in_batches(&mut self, wants_rows: bool) -> access::Result<Option<Rows>> {
+        let mut params = &self.params[..];
+        for (index, (template, executions)) in self.queued.iter().enumerate() {
+            let Template { statement, parameters, .. } = &**template;
+            let returns_rows = wants_rows && index + 1 == self.queued.len();
+            let mut left = executions - usize::from(returns_rows);
+            while left > 0 {
+                let batch = &params[..left.min(QUEUED_MAX) * parameters];
+                let done = self.inner.try_batch(statement, batch, &mut |_| true).await?;
+                if done == 0 {
+                    self.inner.queue(statement, &params[..*parameters]).await?;
+                }
+                (params, left) = (&params[done.max(1) * parameters..], left - done.max(1));
+            }
+            if returns_rows {
+                return self.inner.run(statement, params).await.map(Some);
+            }
+        }
+        Ok(None)
+    }
+
     fn charge(&mut self, values: Vec<Datum>) -> Result<Row> {
         let mut row = Row { values, charge: None };
-        let bytes: usize = (0..row.values.len()).map(|column| row.slice(column).len()).sum();
-        row.charge = self.quota.charge(bytes + ROW_OVERHEAD_BYTES)?;
+        row.charge = self.quota.charge(row.size() + ROW_OVERHEAD_BYTES)?;
         Ok(row)
     }
 

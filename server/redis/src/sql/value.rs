@@ -1,5 +1,6 @@
 //! Parameters and result rows.
 
+use std::ops::Deref;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -41,6 +42,7 @@ macro_rules! params {
 
 params! {
     Bytes, BYTEA, |bytes| Datum::Bytea(Arc::from(&bytes[..]));
+    &[u8], BYTEA, |bytes| Datum::Bytea(Arc::from(*bytes));
     u128, BYTEA, |stream_id| Datum::Bytea(Arc::from(stream_id.to_be_bytes()));
     i64, INT8, |number| Datum::Int8(*number);
     &str, TEXT, |text| Datum::Text(Arc::from(*text));
@@ -60,13 +62,22 @@ impl<T: Param + Default> Param for Option<T> {
 
 /// A result row. SQL clients can write the tables too, so a NULL or a malformed value reads as empty or zero.
 #[derive(Clone)]
-pub(crate) struct Row {
-    pub(super) values: Vec<Datum>,
+pub(crate) struct Row<Values = Vec<Datum>> {
+    pub(super) values: Values,
     /// It lasts until the row and all its [bytes](Self::bytes) are dropped.
     pub(super) charge: Option<Arc<Charge>>,
 }
 
-impl Row {
+impl<Values: Deref<Target = [Datum]>> Row<Values> {
+    /// Returns the total length of the strings.
+    pub(crate) fn size(&self) -> usize {
+        (0..self.values.len()).map(|column| self.slice(column).len()).sum()
+    }
+
+    pub(crate) fn borrowed(&self) -> Row<&[Datum]> {
+        Row { values: &self.values[..], charge: self.charge.clone() }
+    }
+
     /// For a cache that has its own limit.
     pub(crate) fn uncharged(self) -> Self {
         Self { charge: None, ..self }

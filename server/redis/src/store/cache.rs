@@ -1,12 +1,12 @@
 //! The rows that a transaction has read or changed. However many commands use a row, the transaction reads it once
 //! and writes it once, unless users have added rules to `keys`.
 
-use std::collections::HashMap;
-
 use bytes::Bytes;
 use rustc_hash::FxHashMap;
 
 use super::entry::{Entry, Kind, Overflow, damaged};
+use super::key_map::KeyMap;
+use super::long_keys::{is_long, stored_key};
 use super::node::Node;
 use crate::error::Result;
 use crate::eviction::Usage;
@@ -20,6 +20,13 @@ const CACHED_BYTES_MAX: usize = 1 << 20;
 const SEARCHES_PER_PAUSE: u32 = 1024;
 /// The room that an idle connection keeps in each map.
 const RETAINED_ROWS: usize = 32;
+/// The same for a cache that the clients of a role share.
+const SHARED_RETAINED_ROWS: usize = 1024;
+/// The memory of a cached key, besides its strings.
+const CACHED_KEY_BYTES: usize = 256;
+const PREFETCHED_KEYS_MAX: usize = 128;
+/// A larger row ends a prefetch, because it must count against the quota.
+const PREFETCHED_ROW_BYTES_MAX: usize = 16 << 10;
 
 macro_rules! select_key {
     ($lock:literal) => {
@@ -51,25 +58,29 @@ impl<T> Cached<T> {
 
 #[derive(Default)]
 pub(crate) struct Cache {
-    /// By database and key. Clients choose the keys, so the hash function is keyed.
-    keys: HashMap<(u8, Bytes), Cached<Entry>>,
+    keys: KeyMap<Cached<Entry>>,
     /// By database, collection and node, each with its origin.
     nodes: FxHashMap<(u8, i64, i64), (Bytes, Cached<Node>)>,
     key_bytes: usize,
     node_bytes: usize,
     searches: u32,
+    is_shared: bool,
 }
 
 impl Cache {
+    pub(crate) fn shared() -> Self {
+        Self { is_shared: true, ..Self::default() }
+    }
+
     pub(crate) fn keys(&self) -> impl Iterator<Item = &(u8, Bytes)> {
         self.keys.keys()
     }
 
     pub(crate) fn clear(&mut self) {
-        self.keys.clear();
-        self.keys.shrink_to(RETAINED_ROWS);
+        let retained = if self.is_shared { SHARED_RETAINED_ROWS } else { RETAINED_ROWS };
+        self.keys.clear(retained);
         self.nodes.clear();
-        self.nodes.shrink_to(RETAINED_ROWS);
+        self.nodes.shrink_to(retained);
         (self.key_bytes, self.node_bytes, self.searches) = (0, 0, 0);
     }
 }
@@ -77,7 +88,7 @@ impl Cache {
 impl Keyspace {
     /// Reads a key, even if it has expired. A writing transaction locks it.
     pub(crate) async fn read_key(&mut self, key: &Bytes) -> Result<Option<Entry>> {
-        if let Some(cached) = self.cache.keys.get(&(self.sql.database, key.clone())) {
+        if let Some(cached) = self.cache.keys.get(self.sql.database, key) {
             let Some(mut entry) = cached.row.clone() else { return Ok(None) };
             if cached.is_changed && self.has_user_rules().await? {
                 self.write_key(key);
@@ -91,6 +102,46 @@ impl Keyspace {
         Box::pin(self.load_key(key)).await
     }
 
+    /// Returns whether [`Self::prefetch`] may be used. A transaction that can still wait must hold no lock, and a user's
+    /// trigger could change a key after it is read.
+    pub(crate) async fn can_prefetch(&mut self) -> Result<bool> {
+        let may_lock = self.transaction.access == Access::Read || !self.transaction.can_wait();
+        Ok(may_lock
+            && self.sql.inner.pipelines_commits()
+            && self.require_database(self.sql.database).is_ok()
+            && !self.has_user_rules().await?)
+    }
+
+    /// Reads some of the keys into the cache, as one batch. [`Self::read_key`] reads any that this leaves out.
+    pub(crate) async fn prefetch(&mut self, keys: &mut Vec<&Bytes>) -> Result<()> {
+        let (database, cache) = (self.sql.database, &mut self.cache);
+        keys.dedup();
+        keys.retain(|key| !is_long(key) && cache.keys.get(database, key).is_none());
+        let writes = self.transaction.access == Access::Write;
+        let sql = if writes { select_key!(" FOR UPDATE NOWAIT") } else { select_key!("") };
+        for keys in keys.chunks(PREFETCHED_KEYS_MAX) {
+            if cache.key_bytes > CACHED_BYTES_MAX {
+                break;
+            }
+            let mut position = 0;
+            let read = self.sql.try_each(sql, keys, |row| {
+                let (key, bytes) = (keys[position], row.as_ref().map_or(0, |row| row.size()));
+                position += 1;
+                let entry = match row.map(|row| Entry::decode(key, &row)) {
+                    None => None,
+                    Some(Ok((entry, false))) if bytes <= PREFETCHED_ROW_BYTES_MAX => Some(entry),
+                    Some(_) => return false,
+                };
+                cache.keys.get_or_insert_with(database, key, || Cached::unchanged(entry));
+                cache.key_bytes += bytes + CACHED_KEY_BYTES;
+                cache.key_bytes <= CACHED_BYTES_MAX
+            });
+            read.await?;
+        }
+        self.transaction.clock.catch_up();
+        Ok(())
+    }
+
     async fn load_key(&mut self, key: &Bytes) -> Result<Option<Entry>> {
         let (database, writes) = (self.sql.database, self.transaction.access == Access::Write);
         self.pause().await?;
@@ -102,11 +153,11 @@ impl Keyspace {
                 true if waits => select_key!(" FOR UPDATE"),
                 true => select_key!(" FOR UPDATE NOWAIT"),
             };
-            let row = self.sql.first(sql, &[key]).await;
+            let row = self.sql.first(sql, &[&*stored_key(key)]).await;
             if row.is_err() && writes && !waits {
                 self.transaction.contended = Some((database, key.clone()));
             }
-            found = row?.map(|row| Entry::decode(key, &row)).transpose()?;
+            found = row?.map(|row| Entry::decode(key, &row.borrowed())).transpose()?;
         }
         let (mut entry, is_edited) = found.map_or((None, false), |(entry, is_edited)| (Some(entry), is_edited));
         self.transaction.clock.catch_up();
@@ -115,8 +166,8 @@ impl Keyspace {
             || entry.as_ref().is_some_and(|entry| entry.kind != Kind::String && self.cache.key_bytes < CACHED_BYTES_MAX)
         {
             self.cache.key_bytes +=
-                entry.as_ref().map_or(0, |entry| entry.value.len() + entry.packed.root.size()) + 256;
-            self.cache.keys.insert((database, key.clone()), Cached::unchanged(entry.clone()));
+                entry.as_ref().map_or(0, |entry| entry.value.len() + entry.packed.root.size()) + CACHED_KEY_BYTES;
+            self.cache.keys.get_or_insert_with(database, key, || Cached::unchanged(entry.clone()));
         }
         if let Some(edited) = entry.take_if(|_| is_edited) {
             entry = Box::pin(self.pack(edited)).await?;
@@ -130,11 +181,12 @@ impl Keyspace {
         let (key, exists) = (entry.key.clone(), entry.count > 0 || entry.kind == Kind::Stream);
         let entry = exists.then_some(entry);
         if self.transaction.access == Access::Write {
-            self.sql.queue("DELETE FROM @.edits WHERE key = $1", &[&key]);
+            self.sql.queue("DELETE FROM @.edits WHERE key = $1", &[&*stored_key(&key)]);
             self.replace_key(&key, entry.clone());
             self.write_key(&key);
         } else {
-            self.cache.keys.insert((self.sql.database, key), Cached::unchanged(entry.clone()));
+            *self.cache.keys.get_or_insert_with(self.sql.database, &key, || Cached::unchanged(None)) =
+                Cached::unchanged(entry.clone());
         }
         Ok(entry)
     }
@@ -142,7 +194,7 @@ impl Keyspace {
     /// Changes the row of a key that the command has read. Returns the former row.
     pub(crate) fn replace_key(&mut self, key: &Bytes, new: Option<Entry>) -> Option<Entry> {
         let database = self.sql.database;
-        let cached = self.cache.keys.entry((database, key.clone())).or_insert_with(|| Cached::unchanged(None));
+        let cached = self.cache.keys.get_or_insert_with(database, key, || Cached::unchanged(None));
         self.cache.key_bytes += new.as_ref().map_or(0, |entry| entry.value.len());
         self.transaction.count(database, Usage::of(new.as_ref()) - Usage::of(cached.row.as_ref()));
         cached.is_changed = true;
@@ -151,7 +203,7 @@ impl Keyspace {
 
     /// Queues the change of one key.
     pub(super) fn write_key(&mut self, key: &Bytes) {
-        if let Some(cached) = self.cache.keys.get_mut(&(self.sql.database, key.clone())) {
+        if let Some(cached) = self.cache.keys.get_mut(self.sql.database, key) {
             queue_key(&mut self.sql, key, cached);
         }
     }
@@ -161,9 +213,14 @@ impl Keyspace {
         if let Some((_, cached)) = self.cache.nodes.get(&name) {
             return cached.row.clone().ok_or_else(damaged);
         }
+        Box::pin(self.load_node(overflow, id)).await
+    }
+
+    async fn load_node(&mut self, overflow: &Overflow, id: i64) -> Result<Node> {
         self.transaction.require_snapshot()?;
+        let name = (self.sql.database, overflow.collection, id);
         let sql = "SELECT items FROM @.nodes WHERE origin = $1 AND collection = $2 AND node = $3";
-        let row = Box::pin(self.sql.first(sql, &[&overflow.origin, &overflow.collection, &id])).await?;
+        let row = self.sql.first(sql, &[&overflow.origin, &overflow.collection, &id]).await?;
         let node = row.and_then(|row| Node::decode(row.uncharged().bytes(0))).ok_or_else(damaged)?;
         self.cache.node_bytes += node.size();
         self.cache.nodes.insert(name, (overflow.origin.clone(), Cached::unchanged(Some(node.clone()))));
@@ -176,6 +233,15 @@ impl Keyspace {
             (overflow.origin.clone(), Cached { row: None, is_stored: existed, is_changed: true })
         });
         (cached.row, cached.is_changed) = (new, true);
+    }
+
+    /// Marks a node that has just been read as changed. The caller gives up its clone, so that a change copies nothing.
+    pub(super) fn change_node(&mut self, overflow: &Overflow, id: i64, node: Node) -> &mut Node {
+        let entry = self.cache.nodes.entry((self.sql.database, overflow.collection, id));
+        let (_, cached) =
+            entry.or_insert_with(|| (overflow.origin.clone(), Cached { row: None, is_stored: true, is_changed: true }));
+        cached.is_changed = true;
+        cached.row.insert(node)
     }
 
     /// Bounds the time slice and the cached nodes of a long command.
@@ -208,10 +274,15 @@ impl Keyspace {
             return Ok(());
         }
         let selected = self.sql.database;
-        for ((database, key), cached) in &mut self.cache.keys {
-            self.sql.database = *database;
-            queue_key(&mut self.sql, key, cached);
-            self.sql.flush_if_full().await?;
+        // Equal statements in a row run as one batch, so all updates come before all inserts.
+        for is_stored in [true, false] {
+            for ((database, key), cached) in self.cache.keys.iter_mut() {
+                if cached.is_changed && cached.is_stored == is_stored {
+                    self.sql.database = *database;
+                    queue_key(&mut self.sql, key, cached);
+                    self.sql.flush_if_full().await?;
+                }
+            }
         }
         for ((database, collection, id), (origin, cached)) in &mut self.cache.nodes {
             self.sql.database = *database;
@@ -223,7 +294,7 @@ impl Keyspace {
                 }
                 (Some(true), None) => "DELETE FROM @.nodes WHERE origin = $1 AND collection = $2 AND node = $3",
             };
-            self.sql.queue(sql, &[&*origin, collection, id, &cached.row.clone().map(|node| node.0)]);
+            self.sql.queue(sql, &[&*origin, collection, id, &cached.row.as_ref().map(Node::bytes)]);
             self.sql.flush_if_full().await?;
         }
         self.sql.database = selected;
@@ -231,8 +302,16 @@ impl Keyspace {
     }
 }
 
-/// An update never changes the type, because the deletion of a key is written at once.
 fn queue_key(session: &mut Session, key: &Bytes, cached: &mut Cached<Entry>) {
+    let (stored, was_stored) = (stored_key(key), cached.is_stored);
+    queue_row(session, &stored, cached);
+    if cached.is_stored && !was_stored && is_long(key) {
+        session.queue("UPDATE @.keys SET long_key = $2 WHERE key = $1", &[&*stored, key]);
+    }
+}
+
+/// An update never changes the type, because the deletion of a key is written at once.
+fn queue_row(session: &mut Session, key: &Bytes, cached: &mut Cached<Entry>) {
     let (is_stored, entry) = match (cached.take_change(), &cached.row) {
         (Some(is_stored), Some(entry)) => (is_stored, entry),
         (Some(true), None) => return session.queue("DELETE FROM @.keys WHERE key = $1", &[key]),
@@ -249,7 +328,7 @@ fn queue_key(session: &mut Session, key: &Bytes, cached: &mut Cached<Entry>) {
     }
     let (overflow, name) = (packed.encode_overflow(), kind.name());
     let params: [&dyn Param; 10] =
-        [key, expires_at, version, count, value, &packed.head, &packed.tail, &packed.root.0, &overflow, &name];
+        [key, expires_at, version, count, value, &packed.head, &packed.tail, &packed.root.bytes(), &overflow, &name];
     if is_stored {
         let sql = "UPDATE @.keys SET expires_at = $2, version = $3, count = $4, value = $5, head = $6, tail = $7, \
                    packed = $8, overflow = $9, edited = NULL WHERE key = $1";

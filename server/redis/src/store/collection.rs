@@ -5,13 +5,14 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::entry::{Entry, Kind, damaged};
-use super::member::{End, Member, ordered, scored_name, scored_value, split_scored};
+use super::member::{End, Member, ordered, score_of, scored_name, scored_value, split_scored};
 use super::member_tables;
-use super::node::{Item, LEAF, Node, UNSORTED};
+use super::node::{self, Item, LEAF, Node, UNSORTED};
 use super::tree::{Cursor, Target, Tree};
 use crate::args::integer;
 use crate::error::Result;
 use crate::keyspace::Keyspace;
+use crate::reply::Reply;
 use crate::transaction::Access;
 
 /// The distance between pushed elements. `push` in `sql_writes.sql` uses it too.
@@ -23,10 +24,6 @@ const UNSORTED_BYTES_MAX: usize = 8 << 10;
 const INTEGER_SET_MAX: i64 = 512;
 /// How many members a long operation holds at once.
 pub(crate) const PAGE_MEMBERS: i64 = 256;
-
-fn score_of(value: &[u8]) -> f64 {
-    value.first_chunk().map_or(0.0, |score| f64::from_be_bytes(*score))
-}
 
 impl Entry {
     fn tree(&mut self) -> Tree<'_> {
@@ -75,16 +72,27 @@ impl Entry {
         let (mut rank, end) = (ranks.start.clamp(0, self.count), ranks.end.clamp(0, self.count));
         let mut found = Vec::with_capacity((end - rank).clamp(0, 4 * PAGE_MEMBERS) as usize);
         while rank < end {
-            let (cursor, before) = (self.seek(db, root, Target::Rank(rank)).await?, found.len());
-            let wanted = (end - rank) as usize;
-            let leaf = db.sql.quota.hold(cursor.leaf.0.clone(), wanted.min(cursor.leaf_count()))?;
-            found.extend(cursor.items().take(wanted).map(|item| convert(&leaf, item)));
-            if found.len() == before {
+            let (run, count @ 1..) = self.seek(db, root, Target::Rank(rank)).await?.run((end - rank) as usize) else {
                 return Err(damaged());
-            }
-            rank += (found.len() - before) as i64;
+            };
+            let run = db.sql.quota.hold(run, count)?;
+            found.extend(node::items(&run, 0).map(|item| convert(&run, item)));
+            rank += count as i64;
         }
         Ok(found)
+    }
+
+    /// Returns the elements of a list as a reply, without decoding them.
+    pub(crate) async fn packed_values(&self, db: &mut Keyspace, ranks: Range<i64>) -> Result<Reply> {
+        let (start, end) = (ranks.start.clamp(0, self.count), ranks.end.clamp(0, self.count));
+        let (mut rank, mut runs) = (start, Vec::new());
+        while rank < end {
+            let cursor = self.seek(db, &self.packed.root, Target::Rank(rank)).await?;
+            let (run, count @ 1..) = cursor.run((end - rank) as usize) else { return Err(damaged()) };
+            runs.push(Reply::Run(db.sql.quota.hold(run, 1)?));
+            rank += count as i64;
+        }
+        Ok(Reply::Packed { count: (rank - start) as usize, runs })
     }
 
     /// Returns the members with these ranks, in ascending order.
@@ -227,8 +235,7 @@ impl Entry {
     async fn set_score(&mut self, db: &mut Keyspace, name: &[u8], new: Option<f64>) -> Result<bool> {
         let (had_tree_by_name, encoded) = (self.has_tree_by_name(), new.map(f64::to_be_bytes));
         let old = if had_tree_by_name {
-            let old = self.tree_by_name().set(db, name, encoded.as_ref().map(|score| &score[..])).await?;
-            old.as_deref().map(score_of)
+            self.tree_by_name().set(db, name, encoded.as_ref().map(|score| &score[..])).await?
         } else {
             self.search_root(name)
         };
@@ -240,7 +247,7 @@ impl Entry {
         }
         if self.has_tree_by_name() && !had_tree_by_name {
             let counted = Self { count: self.packed.root.count(), ..self.clone() };
-            for member in counted.all(db).await? {
+            for member in Box::pin(counted.all(db)).await? {
                 self.tree_by_name().set(db, &member.name, Some(&member.score.to_be_bytes()[..])).await?;
             }
         }
@@ -253,7 +260,7 @@ impl Entry {
         let mut start = Bytes::new();
         self.count = self.packed.root.count();
         loop {
-            let rows = db.sql.query(sql, &[&self.key, &start, &PAGE_MEMBERS]).await?;
+            let rows = db.sql.query(sql, &[&*super::stored_key(&self.key), &start, &PAGE_MEMBERS]).await?;
             for row in &rows {
                 let member = Member { name: row.bytes(1), value: row.bytes(2), score: row.float(3) };
                 if self.kind == Kind::List {

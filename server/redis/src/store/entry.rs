@@ -1,8 +1,12 @@
 //! A row of `keys`.
 
+use std::rc::Rc;
+
 use bytes::{Buf, BufMut, Bytes};
+use cairn_sql_access::Datum;
 
 use super::node::{LEAF, Node, UNSORTED, put_part, take_part};
+use super::stored_key;
 use crate::error::{Error, Result};
 use crate::sql::Row;
 
@@ -56,7 +60,7 @@ pub(crate) struct Packed {
     pub(super) root: Node,
     /// The root of a second tree, with the scores of a sorted set by name. It is empty until the first tree overflows.
     pub(super) by_name: Node,
-    pub(super) overflow: Option<Box<Overflow>>,
+    pub(super) overflow: Option<Rc<Overflow>>,
     /// No element of a list has a lower position.
     pub(super) head: i64,
     /// No element of a list has a higher position.
@@ -75,7 +79,12 @@ pub(super) struct Overflow {
 
 impl Overflow {
     pub(super) fn new(key: &Bytes) -> Self {
-        Self { origin: key.clone(), collection: rand::random_range(0..i64::MAX), last_node: 0, bytes: 0 }
+        Self {
+            origin: stored_key(key).into_owned(),
+            collection: rand::random_range(0..i64::MAX),
+            last_node: 0,
+            bytes: 0,
+        }
     }
 }
 
@@ -91,7 +100,7 @@ impl Entry {
     }
 
     /// Converts the columns after `key`. Also returns whether the key may have rows in `edits`.
-    pub(super) fn decode(key: &Bytes, row: &Row) -> Result<(Self, bool)> {
+    pub(super) fn decode(key: &Bytes, row: &Row<&[Datum]>) -> Result<(Self, bool)> {
         let kind = Kind::ALL.into_iter().find(|kind| row.slice(0) == kind.name().as_bytes()).ok_or_else(damaged)?;
         let mut entry = Self::new(key, kind);
         (entry.expires_at, entry.version, entry.value) = (row.time(1), row.integer(2), row.bytes(4));
@@ -131,7 +140,7 @@ impl Packed {
             (rest.try_get_i64().ok()?, rest.try_get_i64().ok()?, rest.try_get_i64().ok()?);
         let origin = Bytes::copy_from_slice(take_part(&mut rest)?);
         self.by_name = Node::decode(column.slice_ref(take_part(&mut rest)?))?;
-        self.overflow = Some(Box::new(Overflow { origin, collection, last_node, bytes }));
+        self.overflow = Some(Rc::new(Overflow { origin, collection, last_node, bytes }));
         Some(())
     }
 
@@ -142,7 +151,7 @@ impl Packed {
             column.put_i64(number);
         }
         put_part(&mut column, &overflow.origin);
-        put_part(&mut column, &self.by_name.0);
+        put_part(&mut column, self.by_name.bytes());
         Some(column.into())
     }
 }

@@ -65,6 +65,11 @@ pub(super) fn ordered(score: f64) -> u64 {
     if score < 0.0 { !score.to_bits() } else { score.to_bits() | SIGN }
 }
 
+/// Decodes a value of a sorted set's tree by name.
+pub(super) fn score_of(value: &[u8]) -> f64 {
+    value.first_chunk().map_or(0.0, |score| f64::from_be_bytes(*score))
+}
+
 /// Returns the name of a sorted set's item.
 pub(super) fn scored_name(score: f64, name: &[u8]) -> Vec<u8> {
     [&ordered(score).to_be_bytes()[..], name].concat()

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use super::{Entry, Kind, Member};
+use super::{Entry, Kind, Member, stored_key};
 use crate::keyspace::Keyspace;
 
 /// Returns the columns after `key` of a type's table.
@@ -33,7 +33,7 @@ pub(super) fn put(db: &mut Keyspace, entry: &Entry, member: &Member) {
         }
         Kind::Stream | Kind::String => "INSERT INTO @.stream VALUES ($1, $2, @.decode_parts($3, 0))",
     };
-    db.sql.queue(sql, &[&entry.key, &member.name, &member.value, &member.score]);
+    db.sql.queue(sql, &[&*stored_key(&entry.key), &member.name, &member.value, &member.score]);
 }
 
 pub(super) fn remove(db: &mut Keyspace, entry: &Entry, name: &[u8]) {
@@ -44,5 +44,5 @@ pub(super) fn remove(db: &mut Keyspace, entry: &Entry, name: &[u8]) {
         Kind::SortedSet => "DELETE FROM @.zset WHERE key = $1 AND member = @.indexed($2)",
         Kind::Stream | Kind::String => "DELETE FROM @.stream WHERE key = $1 AND id = $2",
     };
-    db.sql.queue(sql, &[&entry.key, &Bytes::copy_from_slice(name)]);
+    db.sql.queue(sql, &[&*stored_key(&entry.key), &Bytes::copy_from_slice(name)]);
 }

@@ -12,6 +12,8 @@
 mod cache;
 mod collection;
 mod entry;
+mod key_map;
+mod long_keys;
 mod member;
 mod member_tables;
 mod node;
@@ -23,7 +25,9 @@ pub(crate) use self::cache::Cache;
 pub(crate) use self::collection::PAGE_MEMBERS;
 use self::entry::Overflow;
 pub(crate) use self::entry::{Entry, KEY_OVERHEAD_BYTES, Kind};
+pub(crate) use self::long_keys::{stored_key, whole_key};
 pub(crate) use self::member::{End, Member};
+pub(crate) use self::node::values;
 use crate::error::Result;
 use crate::keyspace::Keyspace;
 use crate::schema;
@@ -43,7 +47,7 @@ pub(crate) fn delete(db: &mut Keyspace, key: &Bytes) -> Option<Kind> {
         db.sql.queue("INSERT INTO @.garbage VALUES ($1, $2)", &[&overflow.origin, &overflow.collection]);
     }
     if old.kind == Kind::Stream {
-        db.sql.queue("DELETE FROM @.stream_group WHERE key = $1", &[key]);
+        db.sql.queue("DELETE FROM @.stream_group WHERE key = $1", &[&*stored_key(key)]);
     }
     Some(old.kind)
 }
@@ -63,7 +67,7 @@ pub(crate) async fn transfer(
     }
     db.sql.database = database;
     if let (Some(old), Some(new)) = (&source.packed.overflow, &mut copy.packed.overflow) {
-        **new = Overflow { last_node: old.last_node, bytes: old.bytes, ..Overflow::new(target) };
+        *new = Overflow { last_node: old.last_node, bytes: old.bytes, ..Overflow::new(target) }.into();
         db.write_changes().await?;
         let sql = format!(
             "INSERT INTO @.nodes SELECT $3, $4, node, items FROM {}.nodes WHERE origin = $1 AND collection = $2",
@@ -82,7 +86,7 @@ pub(crate) async fn transfer(
             "INSERT INTO @.{table} SELECT $2, {columns} FROM {}.{table} WHERE key = $1",
             schema::name(selected)
         );
-        db.sql.queue(&sql, &[&key, target]);
+        db.sql.queue(&sql, &[&*stored_key(&key), &*stored_key(target)]);
     }
     db.sql.database = selected;
     if is_move {

@@ -2,6 +2,7 @@
 //! length. `encoding.sql` decodes nodes too.
 
 use std::ops::Range;
+use std::rc::Rc;
 
 use bytes::{BufMut, Bytes};
 
@@ -14,9 +15,18 @@ pub(super) const UNSORTED: u8 = 2;
 /// A length byte with this value is followed by a 32-bit length.
 const LONG: u8 = u8::MAX;
 
-/// An immutable node. Clones share its bytes.
-#[derive(Clone, PartialEq, Eq)]
-pub(super) struct Node(pub(super) Bytes);
+/// Clones of a node share its bytes until one of them changes.
+#[derive(Clone)]
+pub(super) enum Node {
+    Stored(Bytes),
+    Changed(Rc<Vec<u8>>),
+}
+
+impl PartialEq for Node {
+    fn eq(&self, other: &Self) -> bool {
+        self.bytes() == other.bytes()
+    }
+}
 
 pub(super) struct Item<'a> {
     pub(super) name: &'a [u8],
@@ -49,14 +59,14 @@ impl Child {
     }
 }
 
-pub(super) fn put_part(output: &mut Vec<u8>, part: &[u8]) {
+pub(super) fn put_part(output: &mut impl BufMut, part: &[u8]) {
     if part.len() < usize::from(LONG) {
-        output.push(part.len() as u8);
+        output.put_u8(part.len() as u8);
     } else {
-        output.push(LONG);
+        output.put_u8(LONG);
         output.put_u32(part.len() as u32);
     }
-    output.extend_from_slice(part);
+    output.put_slice(part);
 }
 
 #[inline]
@@ -71,22 +81,90 @@ pub(super) fn take_part<'a>(input: &mut &'a [u8]) -> Option<&'a [u8]> {
     Some(part)
 }
 
+/// Decodes consecutive items. The first is at `offset`.
+pub(super) fn items(bytes: &[u8], offset: usize) -> impl Iterator<Item = Item<'_>> {
+    let (size, mut rest) = (bytes.len(), &bytes[offset..]);
+    std::iter::from_fn(move || {
+        let start = size - rest.len();
+        let (name, value) = (take_part(&mut rest)?, take_part(&mut rest)?);
+        Some(Item { name, value, span: start..size - rest.len() })
+    })
+}
+
+/// Returns the values of consecutive items.
+pub(crate) fn values(run: &[u8]) -> impl Iterator<Item = &[u8]> {
+    items(run, 0).map(|item| item.value)
+}
+
+/// Returns the encoded size of an item.
+pub(super) fn item_size((name, value): (&[u8], &[u8])) -> usize {
+    let size = |part: &[u8]| part.len() + if part.len() < usize::from(LONG) { 1 } else { 5 };
+    size(name) + size(value)
+}
+
 impl Node {
     pub(super) fn empty(kind: u8) -> Self {
         static KINDS: [[u8; 1]; 3] = [[LEAF], [INNER], [UNSORTED]];
-        Self(Bytes::from_static(&KINDS[usize::from(kind)]))
+        Self::Stored(Bytes::from_static(&KINDS[usize::from(kind)]))
     }
 
     pub(super) fn decode(bytes: Bytes) -> Option<Self> {
-        matches!(bytes.first(), Some(LEAF..=UNSORTED)).then_some(Self(bytes))
+        matches!(bytes.first(), Some(LEAF..=UNSORTED)).then_some(Self::Stored(bytes))
+    }
+
+    pub(super) fn bytes(&self) -> &[u8] {
+        match self {
+            Self::Stored(bytes) => bytes,
+            Self::Changed(bytes) => bytes,
+        }
+    }
+
+    /// Returns a part of the node that later changes do not affect.
+    pub(super) fn share(&self, span: Range<usize>) -> Bytes {
+        match self {
+            Self::Stored(bytes) => bytes.slice(span),
+            Self::Changed(bytes) => Bytes::copy_from_slice(&bytes[span]),
+        }
+    }
+
+    fn unshared(&mut self) -> Option<&mut Vec<u8>> {
+        if let Self::Changed(bytes) = self { Rc::get_mut(bytes) } else { None }
+    }
+
+    /// Like [`Self::splice`], but in place unless the node has a clone.
+    pub(super) fn replace(&mut self, span: Range<usize>, item: Option<(&[u8], &[u8])>) {
+        let Some(bytes) = self.unshared() else {
+            *self = self.splice(span, item.as_slice());
+            return;
+        };
+        let (old_size, end) = (bytes.len(), span.start + item.map_or(0, item_size));
+        let new_size = old_size - span.end + end;
+        bytes.resize(old_size.max(new_size), 0);
+        bytes.copy_within(span.end..old_size, end);
+        bytes.truncate(new_size);
+        if let Some((name, value)) = item {
+            let mut gap = &mut bytes[span.start..end];
+            put_part(&mut gap, name);
+            put_part(&mut gap, value);
+        }
+    }
+
+    /// Sets the count of the [`Child`] in an item.
+    pub(super) fn set_count(&mut self, span: Range<usize>, count: i64) {
+        if self.unshared().is_none() {
+            *self = Self::Changed(Rc::new(self.bytes().to_vec()));
+        }
+        if let Some(stored) = self.unshared().and_then(|bytes| bytes[span].last_chunk_mut::<4>()) {
+            *stored = (count as u32).to_be_bytes();
+        }
     }
 
     pub(super) fn kind(&self) -> u8 {
-        self.0[0]
+        self.bytes()[0]
     }
 
     pub(super) fn size(&self) -> usize {
-        self.0.len()
+        self.bytes().len()
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -98,12 +176,7 @@ impl Node {
     }
 
     pub(super) fn items_from(&self, offset: usize) -> impl Iterator<Item = Item<'_>> {
-        let (size, mut rest) = (self.size(), &self.0[offset..]);
-        std::iter::from_fn(move || {
-            let start = size - rest.len();
-            let (name, value) = (take_part(&mut rest)?, take_part(&mut rest)?);
-            Some(Item { name, value, span: start..size - rest.len() })
-        })
+        items(self.bytes(), offset)
     }
 
     /// Counts the members of the subtree.
@@ -116,15 +189,15 @@ impl Node {
 
     /// Returns a copy in which `items` replace the bytes of `span`.
     pub(super) fn splice(&self, span: Range<usize>, items: &[(&[u8], &[u8])]) -> Self {
-        let added: usize = items.iter().map(|(name, value)| name.len() + value.len() + 10).sum();
+        let added: usize = items.iter().copied().map(item_size).sum();
         let mut bytes = Vec::with_capacity(self.size() - span.len() + added);
-        bytes.extend_from_slice(&self.0[..span.start]);
+        bytes.extend_from_slice(&self.bytes()[..span.start]);
         for (name, value) in items {
             put_part(&mut bytes, name);
             put_part(&mut bytes, value);
         }
-        bytes.extend_from_slice(&self.0[span.end..]);
-        Self(bytes.into())
+        bytes.extend_from_slice(&self.bytes()[span.end..]);
+        Self::Changed(Rc::new(bytes))
     }
 
     /// Divides the node between the two items that meet nearest to `offset`. Returns the parts and the shortest name
@@ -136,6 +209,10 @@ impl Node {
         let (below, Item { name, span, .. }) = (items[index - 1].name, &items[index]);
         let shared = below.iter().zip(*name).take_while(|(left, right)| left == right).count();
         let separator = if is_inner { *name } else { &name[..name.len().min(shared + 1)] };
-        Some((Self(self.0.slice(..span.start)), self.0.slice_ref(separator), self.splice(1..span.start, &[])))
+        Some((
+            self.splice(span.start..self.size(), &[]),
+            Bytes::copy_from_slice(separator),
+            self.splice(1..span.start, &[]),
+        ))
     }
 }

@@ -2,11 +2,13 @@
 //! in the key's row, and the other nodes are rows of `nodes`. A node is freed when it is empty, and never merged.
 
 use std::ops::Range;
+use std::rc::Rc;
 
 use bytes::Bytes;
 
 use super::entry::{Overflow, damaged};
-use super::node::{Child, INNER, Item, LEAF, Node, UNSORTED};
+use super::member::score_of;
+use super::node::{Child, INNER, Item, LEAF, Node, UNSORTED, item_size};
 use crate::error::Result;
 use crate::keyspace::Keyspace;
 
@@ -34,7 +36,7 @@ struct Step {
 /// A place in a leaf: before a member, or after the leaf's last one.
 pub(super) struct Cursor {
     path: Vec<Step>,
-    pub(super) leaf: Node,
+    leaf: Node,
     offset: usize,
     pub(super) rank: i64,
 }
@@ -73,6 +75,12 @@ impl Cursor {
     }
 
     fn search_leaf(&mut self, target: Target<'_>) {
+        if let (Target::Rank(rank), Some(step)) = (target, self.path.last())
+            && rank == self.rank + step.child.count
+        {
+            (self.offset, self.rank) = (self.leaf.size(), rank);
+            return;
+        }
         let is_sorted = self.leaf.kind() != UNSORTED;
         for item in self.leaf.items() {
             let has_arrived = match target {
@@ -92,9 +100,17 @@ impl Cursor {
         self.leaf.items_from(self.offset)
     }
 
-    /// Counts the members of the whole leaf.
-    pub(super) fn leaf_count(&self) -> usize {
-        self.path.last().map_or_else(|| self.leaf.count(), |step| step.child.count) as usize
+    /// Returns the place of the next members in the leaf, and their number, which is at most `count`.
+    fn span(&self, count: usize) -> (Range<usize>, usize) {
+        let (end, found) =
+            self.items().take(count).fold((self.offset, 0), |(_, found), item| (item.span.end, found + 1));
+        (self.offset..end, found)
+    }
+
+    /// Like [`Self::span`], but returns the encoded members.
+    pub(super) fn run(&self, count: usize) -> (Bytes, usize) {
+        let (span, found) = self.span(count);
+        (self.leaf.share(span), found)
     }
 
     /// Returns the value of the next member if it has this name.
@@ -113,7 +129,7 @@ impl Cursor {
 pub(super) struct Tree<'a> {
     pub(super) key: &'a Bytes,
     pub(super) root: &'a mut Node,
-    pub(super) overflow: &'a mut Option<Box<Overflow>>,
+    pub(super) overflow: &'a mut Option<Rc<Overflow>>,
 }
 
 impl Tree<'_> {
@@ -121,14 +137,15 @@ impl Tree<'_> {
         Cursor::seek(db, self.root, self.overflow.as_deref(), target).await
     }
 
-    /// Sets or removes a member. Returns its former value.
-    pub(super) async fn set(&mut self, db: &mut Keyspace, name: &[u8], value: Option<&[u8]>) -> Result<Option<Bytes>> {
+    /// Sets or removes a member. If it existed, returns its former value as the score of a sorted set.
+    pub(super) async fn set(&mut self, db: &mut Keyspace, name: &[u8], value: Option<&[u8]>) -> Result<Option<f64>> {
         let cursor = self.seek(db, Target::Name(name)).await?;
-        let old = cursor.value_of(name).map(|old| cursor.leaf.0.slice_ref(old));
-        if old.as_deref() != value {
-            self.replace(db, cursor, usize::from(old.is_some()), value.map(|value| (name, value))).await?;
+        let old = cursor.value_of(name);
+        let score = old.map(score_of);
+        if old != value {
+            self.replace(db, cursor, usize::from(score.is_some()), value.map(|value| (name, value))).await?;
         }
-        Ok(old)
+        Ok(score)
     }
 
     /// Removes up to `count` members of the cursor's leaf, and puts `new` in their place. Returns how many it removed.
@@ -139,14 +156,39 @@ impl Tree<'_> {
         count: usize,
         new: Option<(&[u8], &[u8])>,
     ) -> Result<i64> {
-        let (removed, end) =
-            cursor.items().take(count).fold((0, cursor.offset), |(removed, _), item| (removed + 1, item.span.end));
-        let (growth, split_offset) = (i64::from(new.is_some()) - removed, cursor.split_offset());
+        let (span, removed) = cursor.span(count);
+        let growth = i64::from(new.is_some()) - removed as i64;
+        let size = cursor.leaf.size() - span.len() + new.map_or(0, item_size);
+        if !(2..=NODE_BYTES_MAX).contains(&size) {
+            let leaf = cursor.leaf.splice(span, new.as_slice());
+            self.restructure(db, cursor, leaf, growth);
+            return self.lower_root(db).await.map(|()| removed as i64);
+        }
+        if !cursor.path.is_empty() && size != cursor.leaf.size() {
+            self.ensure_overflow().bytes += size as i64 - cursor.leaf.size() as i64;
+        }
+        self.change(db, &cursor.path, cursor.leaf).replace(span, new);
+        while let Some(Step { parent, span, child }) = cursor.path.pop().filter(|_| growth != 0) {
+            self.change(db, &cursor.path, parent).set_count(span, child.count + growth);
+        }
+        Ok(removed as i64)
+    }
+
+    /// Returns the node at the end of a path for a change in place, in exchange for the cursor's clone of it.
+    fn change<'n>(&'n mut self, db: &'n mut Keyspace, path: &[Step], node: Node) -> &'n mut Node {
+        match path.last().zip(self.overflow.as_deref()) {
+            Some((step, overflow)) => db.change_node(overflow, step.child.id, node),
+            None => &mut *self.root,
+        }
+    }
+
+    /// Replaces the cursor's leaf with one that may be empty or too large, and has `growth` more members.
+    fn restructure(&mut self, db: &mut Keyspace, mut cursor: Cursor, mut node: Node, growth: i64) {
+        let split_offset = cursor.split_offset();
         let split = |node: &Node| match node.size() > NODE_BYTES_MAX && node.kind() != UNSORTED {
             true => node.split(split_offset.unwrap_or(node.size() / 2)),
             false => None,
         };
-        let mut node = cursor.leaf.splice(cursor.offset..end, new.as_slice());
         let mut old = cursor.leaf;
         while let Some(Step { parent, span, child }) = cursor.path.pop() {
             let bound = parent.items_from(span.start).next().map_or(&[][..], |item| item.name);
@@ -160,7 +202,7 @@ impl Tree<'_> {
             } else {
                 self.store(db, child.id, Some(&old), Some(node));
                 if growth == 0 {
-                    return Ok(removed);
+                    return;
                 }
                 parent.splice(span, &[(bound, &Child { count: child.count + growth, ..child }.encode()[..])])
             };
@@ -171,7 +213,6 @@ impl Tree<'_> {
             node = Node::empty(INNER).splice(1..1, &[(&[][..], &left[..]), (&separator[..], &right[..])]);
         }
         *self.root = node;
-        self.lower_root(db).await.map(|()| removed)
     }
 
     /// Replaces a root that has only one child with that child.
@@ -191,7 +232,7 @@ impl Tree<'_> {
     }
 
     fn ensure_overflow(&mut self) -> &mut Overflow {
-        self.overflow.get_or_insert_with(|| Box::new(Overflow::new(self.key)))
+        Rc::make_mut(self.overflow.get_or_insert_with(|| Rc::new(Overflow::new(self.key))))
     }
 
     /// Stores a new node. Returns the value of its item in the parent.
