@@ -50,6 +50,7 @@ fn a_column_that_was_not_used_may_change() {
         "select a from t where id = 1",
         "select a from t where id = 1 and grp = 1",
         "select a from t where code = 100",
+        "select a from t where id between 1 and 2",
         "select a from t where grp = 1",
         "select sum(a) from t where grp = 1",
         "select x.a from t as x, t as y where y.id = 2 and x.id = y.grp",
@@ -76,7 +77,7 @@ fn a_change_of_a_used_column_conflicts() {
         "select t from t where id = 1",
         "select * from t where id = 1",
         "select a from t where id = 1 for key share",
-        "select a from t where id between 1 and 2",
+        "select b from t where id between 1 and 2",
     ] {
         assert!(!commits(read, change), "{read}");
     }
