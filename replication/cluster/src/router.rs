@@ -135,7 +135,8 @@ impl Router {
         });
     }
 
-    /// Serves a read-only client from this instance's own data.
+    /// Serves a read-only client from this instance's own data. A compute instance has none, and serves the client as
+    /// on its ordinary port.
     pub(crate) fn serve_read_only(replica: &Rc<Replica>, stream: Stream) {
         let replica = replica.clone();
         tokio::task::spawn_local(async move {
@@ -145,7 +146,16 @@ impl Router {
                 if let Some(endpoint) = replica.read_endpoint.endpoint(&replica).or_else(|| replica.router.endpoint())
                     && replica.router.access.knows_rule(endpoint.core())
                 {
-                    return endpoint.serve(stream);
+                    let router = &replica.router;
+                    let is_empty = router.is_placed && endpoint.core().owning_cluster_ids().is_empty();
+                    match if is_empty { router.accepted.is_compute_tier(&replica.config.tier) } else { Some(false) } {
+                        Some(false) => return endpoint.serve(stream),
+                        Some(true) => {
+                            let address = ClientAddress::of(&stream);
+                            return router.serve(stream, address, false);
+                        }
+                        None => {}
+                    }
                 }
                 tokio::time::sleep(POLL_INTERVAL).await;
             }

@@ -248,6 +248,12 @@ impl Core {
         self.inner.replica_sets()
     }
 
+    /// Returns whether this is the name of a tier that stores no rows.
+    #[doc(hidden)]
+    pub fn is_compute_tier(&self, name: &str) -> bool {
+        self.inner.remote_tiers().iter().any(|tier| tier.name == name && !tier.keeps_rows && tier.clusters.is_empty())
+    }
+
     /// Returns the names of all tiers except that of the primary replica set.
     #[inline]
     pub fn tier_names(&self) -> Vec<String> {
