@@ -26,7 +26,7 @@ use std::time::{Duration, Instant};
 
 use tokio_postgres::tls::MakeTlsConnect;
 use tokio_postgres::types::ToSql;
-use tokio_postgres::{Config, Socket};
+use tokio_postgres::{Config, Row, Socket};
 
 pub use crate::bucket::bucket;
 pub use crate::pool::Connection;
@@ -35,6 +35,7 @@ use crate::pool::Pool;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The reason why there is no connection.
@@ -97,7 +98,8 @@ pub struct Cluster<T> {
     config: Config,
     tls: T,
     pool_size: usize,
-    seeds: Arc<Pool>,
+    /// The seeds and every known leader. The first is asked for the map.
+    map_sources: Mutex<Vec<Arc<Pool>>>,
     pools: Mutex<HashMap<String, Arc<Pool>>>,
     maps: Mutex<HashMap<String, Arc<ShardMap>>>,
 }
@@ -108,9 +110,12 @@ impl<T: Tls> Cluster<T> {
         if !(config.get_hosts().is_empty() && config.get_hostaddrs().is_empty() && config.get_ports().is_empty()) {
             return Err(Error::Config("hosts and ports belong in the list of seeds".to_owned()));
         }
+        if seeds.is_empty() || pool_size == 0 {
+            return Err(Error::Config("a cluster needs at least one seed and one connection per pool".to_owned()));
+        }
         config.options(format!("{} -c cairn.report_shard_map=on", config.get_options().unwrap_or_default()));
-        let seeds = Pool::new(config.clone(), seeds, pool_size)?;
-        Ok(Self { config, tls, pool_size, seeds, pools: Mutex::default(), maps: Mutex::default() })
+        let map_sources = Mutex::new(vec![Pool::new(config.clone(), seeds, pool_size)?]);
+        Ok(Self { config, tls, pool_size, map_sources, pools: Mutex::default(), maps: Mutex::default() })
     }
 
     /// Lends a connection to the key's owner. Waits up to 30 seconds for a leader.
@@ -166,7 +171,7 @@ impl<T: Tls> Cluster<T> {
     async fn fetch_map(&self, table: &str) -> Result<Arc<ShardMap>, Error> {
         let query = "SELECT last_bucket, pg_address, key_encodings, version \
                      FROM cairn_shard_map($1::text::regclass) ORDER BY 1";
-        let rows = self.seeds.get(&self.tls).await?.query(query, &[&table]).await?;
+        let rows = self.query(query, &[&table]).await?;
         let first = rows.first().ok_or(Error::Unavailable)?;
         let map = Arc::new(ShardMap {
             ranges: rows.iter().map(|row| (row.get(0), row.get(1))).collect(),
@@ -175,6 +180,9 @@ impl<T: Tls> Cluster<T> {
             is_stale: AtomicBool::new(false),
             fetched_at: Instant::now().into(),
         });
+        for address in map.ranges.iter().filter_map(|(_, address)| address.as_ref()) {
+            self.pool(address)?;
+        }
         lock(&self.maps).insert(table.to_owned(), map.clone());
         Ok(map)
     }
@@ -186,13 +194,26 @@ impl<T: Tls> Cluster<T> {
             values.push(value);
             query += &format!(", ${}::text", values.len());
         }
-        Ok(self.seeds.get(&self.tls).await?.query_one(&(query + "), 0)"), &values).await?.get(0))
+        Ok(self.query(&(query + "), 0)"), &values).await?.first().ok_or(Error::Unavailable)?.get(0))
+    }
+
+    /// Runs a query about the map. After a failure, the next query uses another pool.
+    async fn query(&self, query: &str, values: &[&(dyn ToSql + Sync)]) -> Result<Vec<Row>, Error> {
+        let pool = lock(&self.map_sources)[0].clone();
+        let rows = async { pool.get(&self.tls).await?.query_and_release(query, values).await };
+        let result = tokio::time::timeout(QUERY_TIMEOUT, rows).await.unwrap_or(Err(Error::Unavailable));
+        let mut sources = lock(&self.map_sources);
+        if result.as_ref().is_err_and(Error::is_transient) && Arc::ptr_eq(&sources[0], &pool) {
+            sources.rotate_left(1);
+        }
+        result
     }
 
     fn pool(&self, address: &str) -> Result<Arc<Pool>, Error> {
         let mut pools = lock(&self.pools);
         if !pools.contains_key(address) {
             pools.insert(address.to_owned(), Pool::new(self.config.clone(), &[address], self.pool_size)?);
+            lock(&self.map_sources).push(pools[address].clone());
         }
         Ok(pools[address].clone())
     }

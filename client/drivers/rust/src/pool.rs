@@ -5,7 +5,8 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio_postgres::{Client, Config};
+use tokio_postgres::types::ToSql;
+use tokio_postgres::{Client, Config, Row};
 
 use crate::{Error, Tls, lock};
 
@@ -62,6 +63,18 @@ pub struct Connection {
 }
 
 impl Connection {
+    /// Runs one query. If the caller stops waiting, the session does not return to its pool.
+    pub(crate) async fn query_and_release(
+        mut self,
+        query: &str,
+        values: &[&(dyn ToSql + Sync)],
+    ) -> Result<Vec<Row>, Error> {
+        let session = self.session.take().ok_or(Error::Unavailable)?;
+        let rows = session.client.query(query, values).await;
+        self.session = Some(session);
+        Ok(rows?)
+    }
+
     pub(crate) fn contradicts(&self, version: &str) -> bool {
         self.session.iter().any(|session| lock(&session.status).as_ref().is_some_and(|seen| seen != version))
     }
@@ -71,13 +84,13 @@ impl Deref for Connection {
     type Target = Client;
 
     fn deref(&self) -> &Client {
-        &self.session.as_ref().expect("only drop takes the session").client
+        &self.session.as_ref().expect("a lent connection has its session").client
     }
 }
 
 impl DerefMut for Connection {
     fn deref_mut(&mut self) -> &mut Client {
-        &mut self.session.as_mut().expect("only drop takes the session").client
+        &mut self.session.as_mut().expect("a lent connection has its session").client
     }
 }
 

@@ -26,6 +26,17 @@ fn a_large_join_is_shuffled_and_a_small_one_is_fetched() {
     assert_eq!(client.err("set cairn.distribute_above_rows = -2"), "22023");
 }
 
+#[test]
+fn the_side_with_the_more_selective_filter_is_broadcast() {
+    let cluster = two_tables(2, 22_000);
+    let mut client = cluster.connect(0);
+    client.ok(ALWAYS);
+    // By their form alone, the second condition is the more selective one.
+    let query = format!("{JOIN} where a.k % 1000 < 1 and b.n = 1");
+    eventually(60, "a worker samples its column cache", || figures(&plan(&mut client, &query), "Rows Sent") == [2, 44]);
+    assert_eq!(client.ok(&query).text(), "22,44");
+}
+
 /// Queries, each with words that its plan must contain.
 const QUERIES: &[(&str, &str)] = &[
     ("Shuffle", "select a.*, b.id from a join b using (k)"),
