@@ -9,6 +9,7 @@ help::
 	@echo "  troubles [ROUNDS=100]         check histories while nine instances crash, pause and are replaced"
 	@echo "  handovers                     run the SQL corpus with hand-overs between cores and between instances"
 	@echo "  coordinators                  run the tests of sharded transactions at full size, with 200 kills"
+	@echo "  feature-matrix                use every feature in each deployment, and in its backup, dump and baked file"
 	@echo "  sharded-reads                 check 10,000 sums of sharded tables on followers and in the past"
 	@echo "  distributed-queries           compare TPC-H on four replica sets with one node; PERMILLE=1000 is scale 1"
 	@echo "  partitions [ROUNDS=10]        check transfers while packets between network namespaces are dropped"
@@ -60,6 +61,11 @@ troubles: build
 .PHONY: kafka-crash handovers partitions
 handovers: build
 	CAIRN_CORPUS_PARTS=1 CAIRN_HANDOVERS=4 $(E2E) sql::answers_are_the_same_after_a_handover --include-ignored --nocapture
+
+.PHONY: feature-matrix
+feature-matrix: build
+	CAIRN_ROUNDS=1000 $(E2E) cross_shard_exclusion::
+	$(E2E) --test-threads=1 --ignored feature_matrix_services::
 
 .PHONY: sharded-reads
 sharded-reads: build

@@ -15,7 +15,9 @@ update stand set t = 'none' where current of c;
 rollback;
 begin;
 declare c cursor for select t from stand where id > 1 for update;
+-- scan order
 fetch 1 from c;
+-- scan order
 update stand s set t = upper(t) where current of c returning t;
 close c;
 delete from stand where current of c;

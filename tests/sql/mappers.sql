@@ -32,6 +32,7 @@ select id, case when x = 0 then (select 1 / x from l b where b.id = a.id) else x
 select id, case when x = 0 then 0 else (select 10 / a.x from l b where b.id = a.id) end from l a order by id limit 7;
 select id, coalesce(nullif(x, 0), (select max(b.id) from l b where b.x = a.x and b.id < a.id)) from l a order by id limit 12;
 select id, case when exists (select 1 from l b where b.id = a.id + 2999) then (select 5) when x = 1 then (select b.id from l b where b.id = a.x) else (select a.id + 1) end from l a order by id limit 7;
+-- scan order
 select id, case when x = 1 then case when k = 'b' then (select b.k from l b where b.id = a.id) else 'n' end when x = 2 then (select array_agg(b.id)::text from l b where b.id between a.id and a.id + 1) end from l a order by id limit 7;
 select sum(case when id in (select 5 * b.id from l b where b.id = a.id / 5) then 1 else 0 end) from l a;
 select k, case when count(*) > 100 then (select max(b.id) from l b where b.k = a.k) else -1 end from l a group by k order by k;

@@ -22,7 +22,7 @@ pub(crate) struct Log(tempfile::TempDir);
 
 impl Log {
     /// Gives the server an audit log, from its next start on.
-    fn prepare(server: &mut Server) -> Self {
+    pub(crate) fn prepare(server: &mut Server) -> Self {
         let log = Self(tempfile::tempdir().expect("a temporary directory"));
         server.set_parameter("instance.audit", &log.path().display().to_string());
         log

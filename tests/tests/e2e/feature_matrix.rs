@@ -6,7 +6,7 @@ const HISTORY: &str = "instance.history.seconds=3600";
 
 /// Each feature with statements that use it, and their last result or SQLSTATE.
 #[rustfmt::skip]
-const PROBES: &[(&str, &str, &str)] = &[
+pub(crate) const PROBES: &[(&str, &str, &str)] = &[
     ("collated key", "insert into collated select * from collated on conflict do nothing; select count(*) from collated", "52"),
     ("collation", "select distinct word from collated order by 1 limit 3", "A;b;C"),
     ("row security", "set role app; insert into secured values (41, 1); select count(*) from secured", "11"),
@@ -35,13 +35,13 @@ const PROBES: &[(&str, &str, &str)] = &[
     ("ALTER SYSTEM", "show lock_timeout", "77s"),
 ];
 
-fn create(client: &mut Client, placement: &str) {
+pub(crate) fn create(client: &mut Client, placement: &str) {
     client.ok("create role app");
     client.ok("alter system set lock_timeout = '77s'");
     client.ok(&include_str!("feature_matrix.sql").replace(":placed", placement));
 }
 
-fn check(mut client: Client) {
+pub(crate) fn check(mut client: Client) {
     for (feature, statements, expected) in PROBES {
         let mut answer = String::new();
         eventually(60, "no concurrent move fails the transaction", || {
@@ -66,7 +66,7 @@ fn check_across_a_crash(server: &mut Server) {
 }
 
 /// Restores a dump in another database of the server.
-fn check_dump(server: &Server) {
+pub(crate) fn check_dump(server: &Server) {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let file = directory.path().join("dump").display().to_string();
     server.connect().ok("create database restored");
@@ -81,7 +81,7 @@ fn check_dump(server: &Server) {
     check(restored);
 }
 
-fn wait_for_three_shards(server: &Server) {
+pub(crate) fn wait_for_three_shards(server: &Server) {
     let is_even = "select bool_and(buckets = 1000) from cairn_share";
     eventually(120, "the rows have moved", || server.connect().ok(is_even).value() == "t");
 }
@@ -153,6 +153,31 @@ fn a_tier_of_replica_sets() {
     tiers.reconfigure();
     wait_for_three_shards(&tiers.coordinator);
     check(tiers.coordinator.connect());
+}
+
+#[test]
+fn dumps_keep_the_placement_of_a_table_without_partitions() {
+    let server = Server::start(&["instance.cores=2", "instance.shard_per_core=on", "instance.memory=true"]);
+    let mut client = server.connect();
+    client.ok("create table a (id int, \"It's\" int) partition by list (id) distributed by (\"It's\") in tier cores;
+        create table a_1 partition of a for values in (1) partition by hash (id);
+        create table b (id int primary key) partition by list (id) distributed globally;
+        create table c (id int) partition by list (id) in tier cores");
+    assert_eq!(client.err("security label for cairn on table a is 'in tier cores; drop table b'"), "42602");
+    assert_eq!(client.ok("table pg_seclabel").text(), "");
+    let mut own_dump = server.client_command(cairn_tests::server::command(&cairn_tests::server::binary()));
+    own_dump.args(["dump", &format!("postgres://postgres@127.0.0.1:{}/postgres", server.port())]);
+    let placement = "create table a_2 partition of a default; create table b_1 partition of b default;
+        create table c_1 partition of c default; select tablename, replicasets, distributed_by from cairn_table order by 1";
+    let dumps = [server.client_program("pg_dump"), own_dump].map(|mut dump| dump.output().expect("a dump").stdout);
+    let (expected, file) = (client.ok(placement).text(), tempfile::NamedTempFile::new().expect("a file"));
+    for dump in dumps {
+        client.ok("drop table a, b, c");
+        std::fs::write(&file, dump).expect("the dump is written");
+        let output = server.psql(&["-1", "-v", "ON_ERROR_STOP=1", "-f", &file.path().display().to_string()]);
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        assert_eq!(client.ok(placement).text(), expected);
+    }
 }
 
 #[test]

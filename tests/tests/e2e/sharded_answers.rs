@@ -227,6 +227,52 @@ fn correlated_subqueries_lock_and_skip_rows() {
 }
 
 #[test]
+fn a_deletion_that_reads_several_shards_sees_the_child_that_it_waited_for() {
+    let server = start();
+    let [mut client, mut other] = [(); 2].map(|()| server.connect());
+    client.ok(&format!(
+        "create table parent (id int primary key) {SHARDED}; insert into parent select generate_series(1, 12)"
+    ));
+    create_children(&mut client, "parent", "");
+    client.ok("set default_transaction_isolation = 'read committed'");
+    for n in 1..=4 {
+        other.ok(&format!("begin; insert into child values (-{n}, 8 + {n})"));
+        client.ask(&format!("delete from parent where id = (select max(id) + {n} from child)"));
+        server.connect().until_blocked(client.key);
+        other.ok("commit");
+        assert_eq!(client.outcome(), "23503");
+    }
+}
+
+#[test]
+fn returned_keys_restrict_the_rows_that_a_second_write_locks() {
+    let server = start();
+    let [mut client, mut other] = [(); 2].map(|()| server.connect());
+    client.ok(&format!(
+        "create table job (id text primary key, next text, waiters text[], n int) {SHARDED};
+         insert into job select g, g + 1, array[g, g + 2, null, g + 3], 0 from generate_series(1, 9) g;
+         set default_transaction_isolation = 'read committed'; set lock_timeout = '10s'"
+    ));
+    let mut run = |assignment: &str, condition: &str| {
+        let text = format!(
+            "with done as (update job set {assignment} where id = '1' returning next, waiters),
+             woken as (update job set n = n + 1 {condition} returning id) select id from woken order by 1"
+        );
+        client.ok(&text).text()
+    };
+    other.ok("begin; update job set n = 5 where id = '9'");
+    assert_eq!(run("n = 1", "where id in (select unnest(waiters) from done)"), "3;4");
+    assert_eq!(run("n = 1", "where n >= 0 and id in (select next from done)"), "2");
+    assert_eq!(run("n = 1", "from done where id = done.next"), "2");
+    other.ok("rollback");
+    assert_eq!(run("n = 1", "where id not in (select next from done) and id < '5'"), "3;4");
+    assert_eq!(run("next = '7'", "from done where id = done.next"), "7");
+    other.ok("create function redirect() returns trigger language plpgsql as 'begin new.next := 8; return new; end';
+        create trigger redirect before update on job for each row execute function redirect()");
+    assert_eq!(run("n = 1", "where id in (select next from done)"), "8");
+}
+
+#[test]
 fn interleaved_updates_lose_no_concurrent_change() {
     let server = start();
     let mut client = server.connect();

@@ -108,8 +108,9 @@ fn sharded_tables_refuse_at_most_twenty_statements() {
     assert!(marked <= 20, "{marked} statements are marked `-- in one place`");
 }
 
-/// A third shard receives its rows after a third of each file, and gives them up after two thirds. Transaction blocks
-/// begin only between moves, because a move may fail them with 40001.
+/// A third shard receives its rows after a third of each file, and gives them up after two thirds. Transaction blocks,
+/// DO and CALL begin only between moves, because a move may fail them with 40001. So does PREPARE: a move invalidates
+/// plans, and as in PostgreSQL their literals are then read with the current settings.
 #[test]
 #[ignore = "takes minutes: make corpus"]
 fn answers_are_the_same_while_a_shard_is_added_and_removed() {
@@ -124,7 +125,10 @@ fn answers_are_the_same_while_a_shard_is_added_and_removed() {
             cluster.command(&["weight", "hot/3", wanted]).expect("the replica set exists");
             weight = wanted;
         }
-        if ["begin", "start"].iter().any(|word| statement.text.to_ascii_lowercase().starts_with(word)) {
+        if ["begin", "start", "do", "call", "prepare"]
+            .iter()
+            .any(|word| statement.text.to_ascii_lowercase().starts_with(word))
+        {
             eventually(120, "the move ends", || unfinished() == "0");
         }
     };
