@@ -222,5 +222,15 @@ impl Writer {
 pub(crate) fn rows(columns: &[ArrayRef], types: &[TypeId], count: usize) -> Result<Vec<Vec<Datum>>, SqlError> {
     let readers =
         columns.iter().zip(types).map(|(array, ty)| Reader::new(array, *ty)).collect::<Result<Vec<_>, _>>()?;
-    (0..count).map(|row| readers.iter().inspect(|_| guard::work(20)).map(|reader| reader.get(row)).collect()).collect()
+    let mut rows = Vec::with_capacity(count);
+    for at in 0..count {
+        guard::work(20 * readers.len());
+        // Collecting results would grow the row several times.
+        let mut row = Vec::with_capacity(readers.len());
+        for reader in &readers {
+            row.push(reader.get(at)?);
+        }
+        rows.push(row);
+    }
+    Ok(rows)
 }

@@ -14,8 +14,8 @@ use super::key::{self, Access};
 use crate::context::Run;
 use crate::error;
 
-/// The entries of a secondary index that one turn counts.
-const TURN_ENTRIES: usize = 1_024;
+/// The entries of a secondary index that one turn counts. Engines count the rows of smaller tables exactly.
+const TURN_ENTRIES: usize = 1_000;
 
 /// The rows that a scan of the table, and one of the column cache, reads in the time of one lookup.
 const STORED_ROWS_PER_LOOKUP: usize = 10;

@@ -326,8 +326,10 @@ impl Scan {
                 if batch.next.is_multiple_of(OVERLAPPED_ROWS) {
                     prefetch_rows(cx.exec.shard, shape.table.space, (batch.next..batch.ends.len()).map(primary_at));
                 }
-                if !batch.has_read_ahead && usage.read.is_some() {
-                    self.adjacent.read(shape.table.space, (0..batch.ends.len()).map(primary_at), cx.exec);
+                if !batch.has_read_ahead && usage.read.is_some() && !cx.plan.writes {
+                    // OFFSET may have skipped most of the batch.
+                    let entries = if batch.next == 0 { batch.ends.len() } else { 0 };
+                    self.adjacent.read(shape.table.space, (0..entries).map(primary_at), cx.exec);
                 }
                 let (primary, columns) = (index.primary_of(key, value)?, usage.columns.as_ref());
                 if let Some(row) = self.adjacent.row(batch.next, cx.exec.txn) {

@@ -8,6 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use cairn_sql_binder::tree::{Expr, ExprSort, RelId};
+use cairn_sql_binder::{BindSettings, Binder};
 use cairn_sql_catalog::partition::{ColumnMap, Strategy};
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_types::{Datum, SqlError, Type, TypeId};
@@ -18,6 +19,7 @@ use super::conjunct::{Conjunct, Conjuncts, is_movable, relations};
 use super::cost::Cost;
 use super::input::{Input, Source, in_test_order};
 use super::terms::{TermFinder, Test};
+use crate::catalog_context;
 use crate::shape::TableShape;
 use crate::statistics::TableStatistics;
 
@@ -130,7 +132,12 @@ impl Planner<'_> {
             conjuncts.iter().cloned().partition(|conjunct| conjunct.expr.columns().iter().any(is_hidden));
         let is_column = |key: &&ExprSort| matches!(key.expr, Expr::Column(own, column, _) if is_stored(own, column));
         let order = &order[..order.iter().take_while(is_column).count()];
-        let (sample, visited) = (self.representative(table), self.partitions_visited(rel, table, &plain));
+        let keys = table.partition_key().into_iter().flat_map(|key| key.columns.iter());
+        let keys: Vec<usize> = keys.filter_map(|key| key.column()).collect();
+        let (sample, visited, unsampled) = match self.prune_by_constants((table, rel), &keys, &plain) {
+            Some((sample, visited)) => (sample, visited, &[][..]),
+            None => (self.representative(table), self.partitions_visited(rel, table, &plain), &keys[..]),
+        };
         let is_sampled = self.statistics(&sample).sample.is_some();
         let range_key = table.partition_key().filter(|key| key.strategy == Strategy::Range);
         let follows_bounds = range_key.zip(order.first()).is_some_and(
@@ -174,9 +181,34 @@ impl Planner<'_> {
                 sorted,
             }))
         };
-        let keys = table.partition_key().into_iter().flat_map(|key| key.columns.iter());
-        let keys: Vec<usize> = keys.filter_map(|key| key.column()).collect();
-        self.table_inputs(rel, &sample, &plain, order, None, &keys).into_iter().filter_map(input).collect()
+        self.table_inputs(rel, &sample, &plain, order, None, unsampled).into_iter().filter_map(input).collect()
+    }
+
+    /// Returns a representative of the partitions that remain and their number, if all conditions on the key columns
+    /// compare them with constants. The representative's sample then applies to those columns too.
+    fn prune_by_constants(
+        &self,
+        (table, rel): (&Arc<Table>, RelId),
+        keys: &[usize],
+        conjuncts: &[Rc<Conjunct>],
+    ) -> Option<(Arc<Table>, f64)> {
+        let reads_key = |expr: &&Expr| expr.columns().iter().any(|(own, at, _)| *own == rel && keys.contains(at));
+        let on_key: Vec<&Expr> = conjuncts.iter().map(|conjunct| &conjunct.expr).filter(reads_key).collect();
+        if on_key.is_empty() {
+            return None;
+        }
+        let pruning = catalog_context::with(self.catalog, |context| {
+            let (settings, is_known) = (BindSettings::default(), |value: &Expr| matches!(value, Expr::Const(..)));
+            Binder::new(self.catalog, &settings, context, Vec::new()).pruning((table, rel), &on_key, &is_known)
+        });
+        let value = |operand: &Expr| if let Expr::Const(value, _) = operand { Some(value.clone()) } else { None };
+        let operands: Option<Vec<Datum>> = pruning.operands.iter().map(value).collect();
+        let operands = operands.filter(|_| pruning.used.len() == on_key.len())?;
+        let remaining = self.catalog.prune(table, &pruning.restrictions, &operands).ok()?;
+        // The first partition may match only in part, and the later ones may still be empty.
+        let candidates = [0, 1, remaining.len() / 2].into_iter().filter_map(|at| remaining.get(at).copied());
+        let usable = candidates.filter(|own| ColumnMap::new(table, own).is_identity());
+        Some((usable.max_by_key(|own| self.statistics(own).row_count())?.clone(), remaining.len() as f64))
     }
 
     /// Returns the largest of the first, a middle and the last partition. It must have the parent's column positions;

@@ -75,7 +75,8 @@ fn a_cold_table_is_read_and_written_in_few_rounds() {
         indexes: vec![vec!["grp"]],
         ..NewTable::default()
     });
-    let values: Vec<String> = (0..300).map(|id| format!("({id}, {}, {id})", id % 2)).collect();
+    let values: Vec<String> =
+        (0..300).map(|id| format!("({id}, {}, {id})", if id < 250 { id % 10 } else { 10 })).collect();
     let chill = || engine.habits.chill();
     for value in &values {
         run(&mut world, &format!("insert into t values {value}"));
@@ -85,7 +86,9 @@ fn a_cold_table_is_read_and_written_in_few_rounds() {
     assert_eq!((rows, rounds), (vec!["7".to_owned()], 1));
     chill();
     let (rows, rounds) = run(&mut world, "select sum(v), count(*) from t where grp = 1");
-    assert_eq!((rows, rounds), (vec!["22500|150".to_owned()], 1));
+    assert_eq!((rows, rounds), (vec!["3025|25".to_owned()], 1));
+    // A cursor reads adjacent rows.
+    assert_eq!(run(&mut world, "select sum(v) from t where grp = 10"), (vec!["13725".to_owned()], 0));
     chill();
     let join = "select count(*), sum(b.v) from t a join t b on b.id = a.v where a.id >= 100 and a.id < 200";
     assert_eq!(run(&mut world, join), (vec!["100|14950".to_owned()], 1));
@@ -106,7 +109,7 @@ fn a_cold_table_is_read_and_written_in_few_rounds() {
     assert_eq!(error.state(), SqlState::DIVISION_BY_ZERO);
     world.shard.abort(txn);
     chill();
-    let (rows, rounds) = run(&mut world, "update t set v = v + 1 where grp = 0 and v < 10 returning v");
+    let (rows, rounds) = run(&mut world, "update t set v = v + 1 where grp = 0 and v < 50 returning v");
     assert_eq!((rows.len(), rounds), (5, 1));
 }
 
