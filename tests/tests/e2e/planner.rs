@@ -119,6 +119,32 @@ fn check_fallback(client: &mut Client) {
     assert_reads(client, "select max(at) from ticket where state = 'archived' and id <> 9999", 4_000);
 }
 
+/// The analytics executor takes the index with the fewest matches, or none if all have many.
+fn check_index_probes(client: &mut Client) {
+    client.ok("set cairn.executor = analytics");
+    assert_eq!(counted(client, "select count(*) from ticket where queue = 1 and at <= 300"), ("80".to_owned(), 100));
+    assert_eq!(counted(client, "select count(*) from ticket where queue = 1"), ("8000".to_owned(), 10_000));
+}
+
+fn check_comparisons_with_null(client: &mut Client) {
+    let join = "select count(*) from ticket a join ticket b on a.city = b.id where a.country";
+    client.ok(&format!("reset cairn.executor; prepare joined (int) as {join} = $1"));
+    for query in [format!("{join} = null").as_str(), "execute joined (null)"].repeat(2) {
+        assert_eq!(counted(client, query), ("0".to_owned(), 0), "{query}");
+        assert_eq!(client.ok("execute joined (3)").text(), "1429");
+    }
+}
+
+fn check_explain_execute(client: &mut Client) {
+    for (queue, index) in [(1, "ticket_at_idx"), (77, "ticket_queue_idx")] {
+        let limit = plan(client, ", analyze", &format!("execute page ({queue} + 0)"));
+        assert!(limit.to_string().contains(index) && limit["Actual Rows"].as_u64() > Some(0), "{limit}");
+    }
+    client.ok("prepare erase as delete from ticket where id = $1; explain execute erase (1); explain analyze execute erase (2);");
+    assert_eq!(client.ok("select id from ticket where id <= 2").text(), "1");
+    assert_eq!([client.err("explain execute missing"), client.err("explain execute page")], ["26000", "42601"]);
+}
+
 #[test]
 fn plans_follow_skewed_and_correlated_values() {
     let server = Server::start(&[]);
@@ -131,6 +157,9 @@ fn plans_follow_skewed_and_correlated_values() {
         check_plans_follow_values(&mut client);
         check_union_all(&mut client);
         check_fallback(&mut client);
+        check_index_probes(&mut client);
+        check_comparisons_with_null(&mut client);
+        check_explain_execute(&mut client);
     }
 }
 
@@ -145,6 +174,98 @@ fn a_partition_is_read_by_the_index_of_the_rarer_value() {
     client.ok("analyze parent; set cairn.executor = short");
     for (a, b) in [(2_000, 5), (2_050, 100)] {
         assert_reads(&mut client, &format!("select count(*) from parent where a = {a} and b = {b}"), 1);
+    }
+}
+
+#[test]
+fn range_partitions_are_started_in_the_order_of_their_bounds() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    client.ok("create table parent (at int, n int) partition by range (at); create index on parent (at, n);
+         create table late partition of parent for values from (70) to (95);
+         create table ticket partition of parent for values from (30) to (50);
+         create table empty partition of parent for values from (200) to (300);
+         create table early partition of parent for values from (5) to (20);
+         create table nested partition of parent for values from (50) to (60) partition by list (n);
+         create table one partition of nested for values in (1); create table two partition of nested default;
+         create table other partition of parent default;
+         insert into parent select nullif(i, 0), n from generate_series(0, 99) i, generate_series(1, 2) n;
+         set cairn.executor = short");
+    for order in ["at, n", "at desc, n desc"] {
+        assert_reads(&mut client, &format!("select * from parent order by {order} limit 20"), 0);
+        assert_reads(&mut client, &format!("select * from parent order by {order} limit 190"), 40);
+        assert_reads(&mut client, &format!("select * from parent where at > 40 and at < 80 order by {order}"), 18);
+    }
+    client.ok("analyze parent");
+    assert_eq!(estimate(&mut client, "select * from parent where at >= 35 and at < 50"), 30.0);
+}
+
+#[test]
+fn a_skip_scan_serves_the_second_column_of_an_index() {
+    let server = Server::start(&[]);
+    for engine in ENGINES {
+        let mut client = server.connect();
+        client.ok(&format!(
+            "drop table if exists ticket;
+             create table ticket (tenant int, id int, kind text, at int, primary key (tenant, id)) using {engine};
+             create index on ticket (kind desc, at desc);
+             insert into ticket select 2147483647 - i % 3, i / 3, nullif(repeat('k', i % 4), 'kk'), nullif(i, 5)
+             from generate_series(1, 2400) i"
+        ));
+        client.ok("analyze ticket; set cairn.executor = short");
+        for clauses in [
+            "id = 7 order by tenant",
+            "id in (9, 7, null) order by tenant desc, id desc offset 3",
+            "id > 797 order by tenant, id limit 5",
+            "at between 3 and 11 order by kind, at",
+            "at < 9 order by kind desc, at desc",
+            "at is null",
+        ] {
+            assert_reads(&mut client, &format!("select * from ticket where {clauses}"), 9);
+        }
+        client.ok("begin; update ticket set at = 0 where id = 7");
+        server.connect().ok("insert into ticket values (1, 7)");
+        assert_eq!(client.err("commit"), "40001", "a new value of the first column is a phantom");
+    }
+}
+
+/// On vinyl, one cursor reads the rows of an index scan, and those between them.
+#[test]
+fn only_the_returned_rows_of_a_read_ahead_conflict() {
+    let server = Server::start(&[]);
+    let (mut reader, mut writer) = (server.connect(), server.connect());
+    writer.ok("create table t (id int primary key, k int, n int) using vinyl; create index on t (k);
+         insert into t select i, i % 2, 0 from generate_series(1, 400) i");
+    writer.ok("checkpoint");
+    for (id, conflicts) in [(100, false), (101, true)] {
+        reader.ok("begin; update t set n = 7 where id = 51");
+        assert_eq!(reader.ok("select count(n), sum(n * id) from t where k = 1").text(), "200,357");
+        writer.ok(&format!("update t set n = 1 where id = {id}"));
+        assert_eq!(reader.run("commit").1.map(|failure| failure.is_retryable()), conflicts.then_some(true));
+    }
+}
+
+#[test]
+fn literals_match_indexes_and_keep_their_meaning_in_shared_plans() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    client.ok(
+        "create table ticket as select i as id, 's' || i as s, point(i / 2, 0) as p from generate_series(1, 500) i;
+         create index on ticket (substr(s, 2)); create index on ticket (id) where s = 's8'; set cairn.executor = short",
+    );
+    assert_reads(&mut client, "select * from ticket where substr(s, 2) = '7'", 1);
+    assert_reads(&mut client, "select * from (select s from ticket) t where substr(s, 2) = '7'", 1);
+    assert_reads(&mut client, "select * from ticket where id > 0 and s = 's8'", 1);
+    for (x, ids) in [(3, "7;6"), (9, "19;18")] {
+        assert_eq!(
+            client.ok(&format!("select id from ticket order by p <-> point({x}, 0), 1 desc limit 2")).text(),
+            ids
+        );
+    }
+    for (zone, hour) in [("UTC", "12"), ("Asia/Tokyo", "03")] {
+        client.ok(&format!("set time zone '{zone}'"));
+        let time = client.ok("select timestamptz '2026-01-01 12:00'at time zone 'UTC'").text();
+        assert_eq!(time, format!("2026-01-01 {hour}:00:00"));
     }
 }
 
@@ -177,11 +298,16 @@ fn analyze_samples_the_shards() {
 
 #[test]
 fn a_table_in_use_is_sampled_without_analyze() {
-    let server = Server::start(&[]);
+    let mut server = Server::start(&[]);
     let mut client = server.connect();
     client.ok("create table t as select i as id, greatest(i, 2700) as n from generate_series(1, 3000) i");
     eventually(60, "the table is sampled", || estimate(&mut client, "select * from t where n = 2700") > 2_500.0);
     assert_eq!(client.ok("select most_common_vals from pg_stats where attname = 'n'").text(), "{2700}");
+    server.kill();
+    server.restart().expect("a restart");
+    let mut client = server.connect();
+    client.ok("select * from t where n = 1");
+    eventually(60, "one use has started a sample", || client.ok("select count(*) from pg_stats").text() == "2");
 }
 
 #[test]
