@@ -27,6 +27,8 @@ pub mod fault;
 pub mod frame;
 pub mod ids;
 pub mod key;
+#[doc(hidden)]
+pub mod key_hash;
 pub mod limits;
 pub mod outcome;
 #[doc(hidden)]

@@ -40,6 +40,8 @@
 pub mod access;
 pub mod acl;
 #[doc(hidden)]
+pub mod bucket_hash;
+#[doc(hidden)]
 pub mod capture_rules;
 #[doc(hidden)]
 pub mod change_log;

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::schema::{Deferral, Distribution, ForeignAction, ForeignKey, Index, Table};
 
 /// Number of buckets per table.
-pub const BUCKETS: u16 = 3_000;
+pub const BUCKETS: u16 = cairn_base::key_hash::BUCKETS;
 
 /// Returns whether a foreign key is cross-shard, so that the coordinator must enforce it. Otherwise the replica set
 /// that stores both rows does.
@@ -36,7 +36,10 @@ pub fn is_cross_shard(own: &Table, key: &ForeignKey, target: &Table) -> bool {
         own.columns[*own_column].ty.id == target.columns[*target_column].ty.id
             && pairs.any(|pair| pair == (own_column, target_column))
     };
-    own.spread.is_some() && !(by_own.len() == by_target.len() && by_own.iter().zip(&by_target).all(refers))
+    own.spread.is_some()
+        && !(own.bucket_hash() == target.bucket_hash()
+            && by_own.len() == by_target.len()
+            && by_own.iter().zip(&by_target).all(refers))
 }
 
 /// Returns whether a table with these indexes can be sharded by these columns.

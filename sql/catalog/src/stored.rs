@@ -9,6 +9,7 @@ use cairn_sql_types::ty::{Collated, TypeAnnotations};
 use cairn_sql_types::{Datum, Type, TypeId};
 use serde::{Deserialize, Serialize};
 
+use crate::bucket_hash::BucketHash;
 use crate::error::CatalogError;
 use crate::notes::{ColumnNotes, ReplicaIdentity, Statistics};
 use crate::partition::Partitioning;
@@ -164,6 +165,9 @@ pub(crate) struct StoredTable {
     /// If absent for a table with several replica sets, they have equal shares.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     spread: Option<BucketPlacement>,
+    /// Repeats an entry of `options`, so that an earlier release refuses the table instead of misplacing its rows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    bucket_hash: Option<BucketHash>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     copies: Vec<Arc<str>>,
     options: Vec<(String, String)>,
@@ -446,6 +450,7 @@ impl StoredTable {
             tier: table.tier.as_ref().map(ToString::to_string),
             clusters: table.clusters.clone(),
             spread: table.spread.clone(),
+            bucket_hash: table.bucket_hash(),
             copies: table.copies.clone(),
             options: table.options.clone(),
             clustered_on: table.clustered_on.map(|oid| oid.0),

@@ -15,6 +15,7 @@
 //!
 //! **Reading order:** [`sharding`], [`placement`], [`route`], [`compiled`], [`merge`].
 
+mod bucket;
 pub mod compiled;
 pub mod merge;
 pub mod placement;

@@ -55,8 +55,11 @@ pub fn is_shard_local(statement: &mut Statement) -> bool {
 /// Returns whether the tables have the same placement and are joined on their distribution keys.
 fn are_colocated(statement: &mut Statement, mentions: &[TableReference]) -> bool {
     let first = &mentions[0].table;
-    let is_alike =
-        |mention: &TableReference| mention.table.spread == first.spread && mention.table.clusters == first.clusters;
+    let is_alike = |mention: &TableReference| {
+        mention.table.spread == first.spread
+            && mention.table.clusters == first.clusters
+            && mention.table.bucket_hash() == first.bucket_hash()
+    };
     let relations: Vec<_> =
         mentions.iter().map(|mention| (mention.rel, distribution_columns(&mention.table).to_vec())).collect();
     first.spread.is_some() && mentions.iter().all(is_alike) && statement.joins_by(&relations)

@@ -19,8 +19,9 @@ use cairn_sql_types::comparison::{KeyValue, comparable};
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError};
 
+use crate::bucket::bucket_of;
 use crate::placement::TableLocation;
-use crate::sharding::{bucket_of, distribution_columns, encode_as_key, set_for_key};
+use crate::sharding::{distribution_columns, encode_as_key, set_for_key};
 
 /// Maximum number of keys to route individually. More keys would reach nearly all replica sets anyway.
 const KEYS_MAX: usize = 1_000;
@@ -120,7 +121,7 @@ pub fn route_table(context: &EvalContext<'_>, mention: &TableReference, params: 
         // No row qualifies, so any replica set can produce the result.
         sets.insert(0);
     }
-    let buckets: BTreeSet<u16> = keys.iter().map(|key| bucket_of(key)).collect();
+    let buckets: BTreeSet<u16> = keys.iter().map(|key| bucket_of(table, key)).collect::<Result<_, _>>()?;
     Ok(Route { sets: sets.into_iter().map(|set| table.clusters[set].clone()).collect(), buckets: buckets.len() })
 }
 

@@ -5,10 +5,11 @@
 
 use cairn_base::key::{KeyOrder, KeyReader, KeyWriter};
 use cairn_sql_catalog::schema::{Distribution, Table};
-use cairn_sql_catalog::sharding::BUCKETS;
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::key::{decode_key, encode_key};
 use cairn_sql_types::{Datum, SqlError, TypeId};
+
+use crate::bucket::bucket_of;
 
 /// Maximum number of parameter values per remote statement.
 const VALUES_MAX: usize = 20_000;
@@ -44,7 +45,7 @@ pub fn set_for_values(table: &Table, values: &[Datum]) -> Result<usize, SqlError
 /// Returns the bucket of these distribution key values.
 #[doc(hidden)]
 pub fn bucket_for_values(table: &Table, values: &[Datum]) -> Result<u16, SqlError> {
-    Ok(bucket_of(&encode_distribution_key(table, values.iter())?))
+    bucket_of(table, &encode_distribution_key(table, values.iter())?)
 }
 
 /// Encodes the distribution key of a row. All keys that contain NULL are empty, and so belong to bucket 0.
@@ -71,12 +72,7 @@ pub fn set_for_key(table: &Table, key: &[u8]) -> Result<usize, SqlError> {
         decode_key(table.columns[*column].ty.id, KeyOrder::ASC, &mut reader)?;
     }
     let first = key.len() - reader.rest().len();
-    Ok(spread.cluster(bucket_of(key), &key[..first]))
-}
-
-/// Returns the bucket of an encoded distribution key.
-pub(crate) fn bucket_of(key: &[u8]) -> u16 {
-    (crc32c::crc32c(key) % u32::from(BUCKETS)) as u16
+    Ok(spread.cluster(bucket_of(table, key)?, &key[..first]))
 }
 
 /// Returns the maximum number of rows per remote statement for this number of columns.

@@ -38,7 +38,10 @@ impl PartialEq for Scheme {
         match (self, other) {
             (Self::Shuffle, Self::Shuffle) => true,
             (Self::Buckets(a, a_types), Self::Buckets(b, b_types)) => {
-                a_types == b_types && a.clusters == b.clusters && a.spread == b.spread
+                a_types == b_types
+                    && a.clusters == b.clusters
+                    && a.spread == b.spread
+                    && a.bucket_hash() == b.bucket_hash()
             }
             _ => false,
         }

@@ -96,6 +96,10 @@ impl DdlContext<'_> {
             }
             AlterTable::SetOptions(options) => {
                 let changed = Table { options: options.clone(), ..(**table).clone() };
+                if table.spread.is_some() && changed.bucket_hash() != table.bucket_hash() {
+                    let error = SqlError::unsupported("changing the distribution_hash of a sharded table");
+                    return Err(error.hint("Run ALTER TABLE ... SET TIER default first.").into());
+                }
                 self.edit.put_table(changed).map_err(stop_from_catalog_error).map(drop)
             }
             AlterTable::TuneColumn { column, notes } => {

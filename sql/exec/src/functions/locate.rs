@@ -49,7 +49,7 @@ pub(super) fn shard_map(
         Some(spread) => (spread.shares.ranges().collect(), distribution_columns(table)),
         None => (vec![(0..BUCKETS, 0)], &[][..]),
     };
-    let encodings = key.iter().map(|column| Datum::text(key_encoding(table.columns[*column].ty.id)));
+    let encodings = key.iter().map(|column| Datum::text(key_encoding(table, *column)));
     let (encodings, version) = (array(TypeId::TEXT, encodings.collect()), Datum::text(&*placement_version(catalog)));
     let types = [TypeId::INT4, TypeId::INT4, TypeId::TEXT, TypeId::TEXT, TEXT_ARRAY, TypeId::TEXT];
     let mut rows = Vec::new();
@@ -62,8 +62,9 @@ pub(super) fn shard_map(
 }
 
 /// Names the encoding with which a client hashes a key column. Only the server can hash `other`.
-fn key_encoding(ty: TypeId) -> &'static str {
-    match ty {
+fn key_encoding(table: &Table, column: usize) -> &'static str {
+    match table.columns[column].ty.id {
+        _ if table.bucket_hash().is_some() => "other",
         TypeId::INT2 => "int2",
         TypeId::INT4 => "int4",
         TypeId::INT8 => "int8",

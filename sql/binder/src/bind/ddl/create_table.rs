@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use cairn_sql_catalog::bucket_hash::{BucketHash, DISTRIBUTION_HASH};
 use cairn_sql_catalog::capture_rules::CAPTURE_OPTION;
 use cairn_sql_catalog::expiry::EXPIRES;
 use cairn_sql_catalog::schema::{Distribution, Oid, TableKind};
@@ -294,11 +295,11 @@ pub(super) fn bind_storage_parameters(
         let own = binder.settings.engines.iter().any(|engine| key.starts_with(&format!("{engine}.")));
         if inert {
             binder.notice(format!("storage parameter \"{key}\" is stored but has no effect"));
-        } else if !own && key != EXPIRES && key != CAPTURE_OPTION {
+        } else if !own && ![EXPIRES, CAPTURE_OPTION, DISTRIBUTION_HASH].contains(&&*key) {
             let message = format!("unrecognized parameter \"{key}\"");
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         }
-        if inert && with_values {
+        if (inert || key == DISTRIBUTION_HASH) && with_values {
             check_parameter(key.strip_prefix("toast.").unwrap_or(&key), value.as_deref())?;
         }
         options.push((key, value.clone().unwrap_or_else(|| "true".to_owned())));
@@ -443,12 +444,14 @@ enum ParameterDomain {
     Boolean,
     Integer(i64, i64),
     Number(f64, f64),
+    Hash,
     Any,
 }
 
 fn parameter_domain(parameter: &str) -> ParameterDomain {
     const MOST: i64 = i32::MAX as i64;
     match parameter {
+        DISTRIBUTION_HASH => ParameterDomain::Hash,
         "fillfactor" => ParameterDomain::Integer(10, 100),
         "toast_tuple_target" => ParameterDomain::Integer(128, 8160),
         "parallel_workers" => ParameterDomain::Integer(0, 1024),
@@ -476,6 +479,9 @@ fn check_parameter(name: &str, value: Option<&str>) -> Result<(), SqlError> {
     };
     match parameter_domain(name) {
         ParameterDomain::Any => Ok(()),
+        ParameterDomain::Hash => BucketHash::parse(text)
+            .map(drop)
+            .ok_or_else(|| invalid("enum").detail("Valid values are \"redis\" and \"cassandra\".")),
         ParameterDomain::Boolean => cairn_sql_types::io::parse_bool(text).map(drop).ok_or_else(|| invalid("boolean")),
         ParameterDomain::Integer(least, most) => match text.parse::<i64>() {
             Ok(number) if (least..=most).contains(&number) => Ok(()),
