@@ -12,9 +12,9 @@ use cairn_sql_exec::auth::parameters::may_store_default;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Severity};
 use cairn_sql_exec::client_ref::ClientRef;
-use cairn_sql_exec::core::EngineEntry;
 use cairn_sql_exec::core::cluster_sessions;
 use cairn_sql_exec::core::database::{Database, SharedChange};
+use cairn_sql_exec::core::{Core, EngineEntry};
 use cairn_sql_exec::execute::statements::ResultOptions;
 use cairn_sql_exec::failure::{Failure, catalog_error};
 use cairn_sql_exec::functions::side_effects::EXIT_POLL_INTERVAL;
@@ -107,7 +107,7 @@ pub async fn run_database_command(
         }
         DatabaseCommand::Rename { name, to } => {
             let oid = resolve_database(backend, name)?;
-            check_new_database_name(backend, to)?;
+            check_new_database_name(&backend.core, &backend.shared_catalog(), to)?;
             if oid == backend.database.oid {
                 return Err(SqlError::unsupported_message("current database cannot be renamed").into());
             }
@@ -160,7 +160,7 @@ async fn wait_until_database_unused(
         return Ok(());
     }
     if let DatabaseCommand::Drop { .. } = command {
-        check_database_droppable(backend, oid, name)?;
+        check_database_droppable(&backend.shared_catalog(), backend.database.oid, oid, name)?;
     }
     // A prepared transaction makes the command fail, so no session is terminated then.
     let has_prepared = backend.core.prepared.table().values().any(|prepared| prepared.database == oid.0);
@@ -203,13 +203,10 @@ pub(crate) fn resolve_database(backend: &Backend, name: &str) -> Result<Oid, Sql
     }
 }
 
-fn check_new_database_name(backend: &Backend, name: &str) -> Result<(), SqlError> {
-    let shared = backend.shared_catalog();
+fn check_new_database_name(core: &Core, shared: &Shared, name: &str) -> Result<(), SqlError> {
     // The name `postgres` is free once the first database has been renamed.
     let free = name == "postgres" && shared.name_of_first().is_some();
-    match find_database_oid(&backend.shared_catalog(), name).is_some()
-        || backend.core.is_first_database(&shared, name) && !free
-    {
+    match find_database_oid(shared, name).is_some() || core.is_first_database(shared, name) && !free {
         false => Ok(()),
         true => Err(SqlError::new(SqlState::of(b"42P04"), format!("database \"{name}\" already exists"))),
     }
@@ -223,7 +220,7 @@ async fn create_database(
     options: &DatabaseOptions,
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
-    check_new_database_name(backend, name)?;
+    check_new_database_name(&backend.core, &backend.shared_catalog(), name)?;
     let source = match template {
         None | Some("template0" | "template1") => None,
         Some(template) => Some(open_template(backend, template, deadline).await?),
@@ -331,14 +328,14 @@ async fn check_no_other_sessions(
     }
 }
 
-fn check_database_droppable(backend: &Backend, oid: Oid, name: &str) -> Result<(), SqlError> {
-    if oid == backend.database.oid {
+fn check_database_droppable(shared: &Shared, current: Oid, oid: Oid, name: &str) -> Result<(), SqlError> {
+    if oid == current {
         return Err(SqlError::new(SqlState::OBJECT_IN_USE, "cannot drop the currently open database"));
     }
     if oid == FIRST_DATABASE {
         return Err(SqlError::unsupported(format!("dropping the first database \"{name}\"")));
     }
-    if backend.shared_catalog().databases.iter().any(|entry| entry.oid() == oid && entry.template) {
+    if shared.databases.iter().any(|entry| entry.oid() == oid && entry.template) {
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, "cannot drop a template database"));
     }
     Ok(())
@@ -346,7 +343,7 @@ fn check_database_droppable(backend: &Backend, oid: Oid, name: &str) -> Result<(
 
 async fn drop_database(backend: &mut Backend, name: &str, deadline: Option<Instant>) -> Result<(), Failure> {
     let oid = resolve_database(backend, name)?;
-    check_database_droppable(backend, oid, name)?;
+    check_database_droppable(&backend.shared_catalog(), backend.database.oid, oid, name)?;
     let dropped = check_no_other_sessions(backend, "database", name, oid, deadline).await?.catalog();
     let (base, catalog) = (backend.catalog(), dropped.clone());
     let remove = |shared: &mut Shared, edit: &mut Edit<'_>| shared.remove(edit, &catalog).map(|()| (None, ()));

@@ -236,7 +236,11 @@ async fn run_on_coordinator(
         let written = Box::pin(interleaved::run(backend, &whole, params, deadline)).await?;
         if let Some(query) = whole.query() {
             let rows = Statement::Query(Box::new(Query::of_rows(query.columns.clone(), written.rows)));
-            return Ok(Err(gather::without_remote_tables(backend, stages::statement_fragment(&whole, rows)?)));
+            return Ok(Err(gather::without_remote_tables(
+                &backend.core,
+                &backend.catalog(),
+                stages::statement_fragment(&whole, rows)?,
+            )));
         }
         options.describe_to(&whole, client);
         let held = PendingRows { rows: written.rows.into(), ..PendingRows::default() };
@@ -264,7 +268,7 @@ async fn run_on_coordinator(
     }
     if let Statement::Insert(insert) = statement
         && !nests
-        && insert::can_forward_insert_clauses(backend, insert, &prepared)
+        && insert::can_forward_insert_clauses(&backend.catalog(), insert, &prepared)
     {
         return Ok(Ok(insert::insert_with_forwarded_clauses(
             backend, insert, &prepared, params, options, deadline, client,

@@ -259,7 +259,15 @@ impl Remote for Distributed {
         database: Oid,
         mut client: ClientRef<'a>,
     ) -> BoxFuture<'a, Result<(), SqlError>> {
-        Box::pin(async move { databases::schedule_remote_database_drop(backend, database, &mut client).await })
+        Box::pin(async move {
+            databases::schedule_remote_database_drop(
+                &backend.core,
+                backend.remote_state.get_mut(),
+                database,
+                &mut client,
+            )
+            .await
+        })
     }
 
     fn roll_back_participants<'a>(&self, backend: &'a mut Backend) -> BoxFuture<'a, Result<(), SqlError>> {

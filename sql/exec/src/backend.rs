@@ -352,7 +352,7 @@ impl Backend {
     /// Returns whether the transaction block has failed.
     #[inline]
     pub fn is_failed(&self) -> bool {
-        matches!(self.state, TransactionState::Failed(_))
+        self.state.is_failed()
     }
 
     /// Waits, while the client is idle, for termination or a timeout. Returns the FATAL error.

@@ -18,6 +18,8 @@ use cairn_sql_parser::{NormalizedQuery, redact_passwords};
 use cairn_sql_types::{SqlError, SqlState};
 
 use crate::backend::Backend;
+use crate::core::Core;
+use crate::core::activity::SessionActivity;
 use crate::plan::prepared::Prepared;
 
 /// Only this much of a statement's text is compared, stored and logged.
@@ -79,7 +81,7 @@ pub fn record_statement(backend: &mut Backend, prepared: &Prepared, text: &str, 
     backend.core.cumulative.latency().record(micros);
     with_entry(backend, prepared, |entry| entry.record(micros, rows));
     if micros >= backend.settings.decoded().slow_statement_micros {
-        log_slow_statement(backend, text, micros);
+        log_slow_statement(&backend.activity, text, micros);
     }
     micros
 }
@@ -90,7 +92,7 @@ pub fn record_fetch(backend: &mut Backend, prepared: &Prepared, before: u64, row
     let micros = end_interval(backend, false);
     with_entry(backend, prepared, |entry| entry.extend(before, micros, rows));
     if micros >= backend.settings.decoded().slow_statement_micros {
-        log_slow_statement(backend, &prepared.text, micros);
+        log_slow_statement(&backend.activity, &prepared.text, micros);
     }
     micros
 }
@@ -116,17 +118,17 @@ fn with_entry(backend: &Backend, prepared: &Prepared, update: impl FnOnce(&State
     let cached = &mut *prepared.statistics_entry.borrow_mut();
     let (_, entry) = match cached {
         Some(known) if known.0 == role && !known.1.is_removed() => known,
-        _ => cached.insert((role, find_entry(backend, prepared, role))),
+        _ => cached.insert((role, find_entry(&backend.core, backend.database.oid, prepared, role))),
     };
     update(entry);
 }
 
 /// As in PostgreSQL 15, a utility statement or DDL is identified by its exact text.
 #[cold]
-fn find_entry(backend: &Backend, prepared: &Prepared, role: Oid) -> Arc<StatementCounters> {
+fn find_entry(core: &Core, database: Oid, prepared: &Prepared, role: Oid) -> Arc<StatementCounters> {
     let text = truncate(&prepared.text).trim();
-    let key = |id: u64| StatementKey { role, database: backend.database.oid, query_id: id.max(1).cast_signed() };
-    let statistics = &backend.core.cumulative;
+    let key = |id: u64| StatementKey { role, database, query_id: id.max(1).cast_signed() };
+    let statistics = &core.cumulative;
     if matches!(prepared.statement(), Some(Statement::Utility(_) | Statement::Ddl(_)) | None) {
         // The id must not allow a password to be guessed offline.
         let (text, mut hasher) = (redact_passwords(text.trim_end_matches(';').trim_end()), DefaultHasher::new());
@@ -138,12 +140,12 @@ fn find_entry(backend: &Backend, prepared: &Prepared, role: Oid) -> Arc<Statemen
 }
 
 #[cold]
-fn log_slow_statement(backend: &Backend, text: &str, micros: u64) {
+fn log_slow_statement(activity: &SessionActivity, text: &str, micros: u64) {
     tracing::info!(
         duration_ms = micros as f64 / 1000.0,
-        pid = backend.process,
-        user = backend.activity.user.as_str(),
-        database = backend.activity.database_name.as_str(),
+        pid = activity.process,
+        user = activity.user.as_str(),
+        database = activity.database_name.as_str(),
         statement = &*redact_passwords(truncate(text)),
         "slow statement"
     );

@@ -386,25 +386,15 @@ impl CopyFormat {
     }
 }
 
-/// The modes of LOCK TABLE.
+/// The classes of LOCK TABLE modes. `grammar::parse_lock_mode` returns the exact mode.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TableLock {
-    /// ACCESS SHARE
+    /// ACCESS SHARE, ROW SHARE and ROW EXCLUSIVE.
     Shared,
-    /// SHARE UPDATE EXCLUSIVE
+    /// SHARE UPDATE EXCLUSIVE: compatible with shared locks, but not with itself.
     OneAtATime,
-    /// ACCESS EXCLUSIVE
+    /// SHARE and all stronger modes.
     Exclusive,
-    /// ROW SHARE
-    RowShare,
-    /// ROW EXCLUSIVE
-    RowExclusive,
-    /// SHARE
-    Share,
-    /// SHARE ROW EXCLUSIVE
-    ShareRowExclusive,
-    /// EXCLUSIVE
-    ExclusiveExceptReads,
 }
 
 /// Joins the values of SET into one string.

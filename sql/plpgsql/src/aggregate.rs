@@ -11,6 +11,7 @@ use cairn_sql_types::collation::compares_strings;
 use cairn_sql_types::kernel::{Body, Function};
 use cairn_sql_types::{Datum, SqlError, Type, TypeId, functions, io};
 
+use crate::cache::RoutineCacheExt;
 use crate::call::{call_routine, find_routine, instantiate};
 
 /// The number of inputs between two checks for cancellation.
@@ -32,7 +33,8 @@ impl Support {
             return Ok(Self::BuiltIn(function, types.to_vec()));
         }
         let declared = find_routine(&backend.catalog(), oid)?;
-        instantiate(backend, declared, types.to_vec(), aggregate.input_collation).map(Self::UserDefined)
+        instantiate(backend.routine_cache.calls(), declared, types.to_vec(), aggregate.input_collation)
+            .map(Self::UserDefined)
     }
 
     fn is_strict(&self) -> bool {

@@ -68,7 +68,7 @@ pub async fn call_procedure(
     let (args, rest) = args.split_at(count.min(args.len()));
     let types = rest.first().map(decode_types).unwrap_or_default();
     let collation = if let Some(Datum::Oid(oid)) = rest.last() { Some(*oid) } else { None };
-    let routine = instantiate(backend, declared, types, collation)?;
+    let routine = instantiate(backend.routine_cache.calls(), declared, types, collation)?;
     match args {
         [inputs] if routine.aggregate().is_some() => Box::pin(run_aggregate(backend, &routine, inputs, deadline)).await,
         _ => call_routine(backend, &routine, args, false, deadline).await,
@@ -82,7 +82,7 @@ pub(crate) fn find_routine(catalog: &Catalog, oid: u32) -> Result<Arc<Routine>, 
 
 /// Resolves a routine's polymorphic types and input collation. Equal calls share the result, and so its compiled body.
 pub(crate) fn instantiate(
-    backend: &mut Backend,
+    calls: &mut CallState,
     declared: Arc<Routine>,
     types: Vec<TypeId>,
     input_collation: Option<u32>,
@@ -90,7 +90,7 @@ pub(crate) fn instantiate(
     if !declared.is_polymorphic() && input_collation.is_none() {
         return Ok(declared);
     }
-    let (instances, key) = (&mut backend.routine_cache.calls().instances, (declared.oid, types, input_collation));
+    let (instances, key) = (&mut calls.instances, (declared.oid, types, input_collation));
     if let Some((_, resolved)) = instances.get(&key).filter(|(known, _)| Arc::ptr_eq(known, &declared)) {
         return Ok(resolved.clone());
     }
@@ -221,7 +221,8 @@ pub(crate) async fn execute_call(
     };
     let args = evaluate_arguments(backend, prepared, call, params).await?;
     let declared = find_routine(&backend.catalog(), call.routine.oid)?;
-    let routine = instantiate(backend, declared, call.routine.signature(), call.routine.input_collation)?;
+    let routine =
+        instantiate(backend.routine_cache.calls(), declared, call.routine.signature(), call.routine.input_collation)?;
     call_routine(backend, &routine, &args, may_commit, backend.statement_deadline()).await
 }
 

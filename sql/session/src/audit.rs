@@ -19,6 +19,7 @@ use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Format, Formats, Severity};
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_exec::settings::Settings;
 use cairn_sql_types::functions::by_oid;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, io};
 
@@ -59,7 +60,7 @@ impl Session {
             (&mut self.backend, matches!(message, FailedMessage::Text(_) | FailedMessage::Bind(_)));
         let statement = match message {
             FailedMessage::Text(text) => return audit::record_error(backend, Some(text), true, error),
-            FailedMessage::Bind(name) => portal::find_statement(backend, name).ok(),
+            FailedMessage::Bind(name) => portal::find_statement(backend.session_state.get(), name).ok(),
             FailedMessage::Execute(name) => {
                 backend.session_state.get().portals.get(name).map(|it| it.statement.clone())
             }
@@ -141,7 +142,9 @@ pub(crate) async fn begin(
         let target = executed_statement(backend, statement);
         let is_write = may_write(target.as_deref().unwrap_or(prepared));
         let is_selected = is_write || backend.settings.decoded().audit_level == AuditLevel::All;
-        if let Some(kind) = administrative_kind(backend, statement).or(is_selected.then_some(EventKind::Statement)) {
+        if let Some(kind) = administrative_kind(&backend.settings, &backend.audit, statement)
+            .or(is_selected.then_some(EventKind::Statement))
+        {
             // A client must always be able to end its transaction, and so release its locks.
             if !(backend.in_block() && ends_transaction(statement)) {
                 admit(backend, text).await?;
@@ -187,7 +190,7 @@ fn add_parameters(backend: &Backend, event: &mut Event, prepared: &Prepared, par
 
 /// Returns the kind of event of a dispatched statement that is recorded for every role, unless it has an event already.
 pub(crate) fn unrecorded_kind(backend: &Backend, statement: &Statement) -> Option<EventKind> {
-    let kind = administrative_kind(backend, statement)?;
+    let kind = administrative_kind(&backend.settings, &backend.audit, statement)?;
     (audit::is_nested(backend) || backend.audit.running_kind() != Some(kind)).then_some(kind)
 }
 
@@ -212,7 +215,7 @@ pub(crate) async fn begin_administrative(
 }
 
 /// Returns the kind of event of a statement that is recorded for every role.
-fn administrative_kind(backend: &Backend, statement: &Statement) -> Option<EventKind> {
+fn administrative_kind(settings: &Settings, audit: &SessionAudit, statement: &Statement) -> Option<EventKind> {
     let utility = match statement {
         Statement::Ddl(ddl) if matches!(**ddl, Ddl::Grant(_)) => return Some(EventKind::Privilege),
         Statement::Ddl(_) => return Some(EventKind::Ddl),
@@ -228,9 +231,9 @@ fn administrative_kind(backend: &Backend, statement: &Statement) -> Option<Event
         Utility::AlterSystem(_) | Utility::CheckTable { repair: true, .. } => EventKind::System,
         Utility::Backup(_) => EventKind::Backup,
         // Without these, a reader of the log could not tell which writes of the transaction have committed.
-        Utility::Savepoint(_) | Utility::RollbackTo(_) if backend.audit.has_recorded_write() => EventKind::Statement,
+        Utility::Savepoint(_) | Utility::RollbackTo(_) if audit.has_recorded_write() => EventKind::Statement,
         Utility::CommitPrepared(_) | Utility::RollbackPrepared(_)
-            if backend.settings.decoded().audit_level != AuditLevel::Off =>
+            if settings.decoded().audit_level != AuditLevel::Off =>
         {
             EventKind::Statement
         }
@@ -244,7 +247,7 @@ fn executed_statement(backend: &mut Backend, statement: &Statement) -> Option<Rc
     match &**utility {
         Utility::Execute { name, .. } => {
             // DDL may have turned a read into a write.
-            let statement = portal::find_statement(backend, name).ok()?;
+            let statement = portal::find_statement(backend.session_state.get(), name).ok()?;
             Some(replan::revalidate_statement(backend, &statement))
         }
         Utility::Explain { statement, .. } => executed_statement(backend, statement),

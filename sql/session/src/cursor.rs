@@ -29,7 +29,8 @@ use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate;
 use cairn_sql_exec::transaction::locks;
-use cairn_sql_types::memory_quota::MemoryCharge;
+use cairn_sql_exec::transaction::state::TransactionState;
+use cairn_sql_types::memory_quota::{MemoryCharge, MemoryQuota};
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::{LockMode, Wait};
 
@@ -146,7 +147,7 @@ pub(crate) async fn declare_cursor(
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
     let DeclareArgs { name, hold, .. } = declare_args(prepared);
-    check_new_cursor(backend, name, hold)?;
+    check_new_cursor(backend.session_state.get(), &backend.state, name, hold)?;
     backend.ensure_transaction(None)?;
     backend.begin_statement()?;
     // Use the query as rebound after locking, because the catalog may have changed during the wait.
@@ -202,7 +203,7 @@ pub(crate) async fn declare_changes_cursor(
     mut prepared: Rc<Prepared>,
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
-    check_new_cursor(backend, name, false)?;
+    check_new_cursor(backend.session_state.get(), &backend.state, name, false)?;
     backend.begin_statement()?;
     // The lock keeps the table in its spaces. Rebind after a wait, because the name may then mean another table.
     let table = loop {
@@ -226,12 +227,17 @@ pub(crate) async fn declare_changes_cursor(
 }
 
 /// Fails with 25P01 outside a transaction block unless `hold` is set, and with 42P03 for a duplicate name.
-fn check_new_cursor(backend: &Backend, name: &str, hold: bool) -> Result<(), SqlError> {
-    if !hold && !backend.in_block() {
+fn check_new_cursor(
+    objects: &NamedObjects,
+    transaction: &TransactionState,
+    name: &str,
+    hold: bool,
+) -> Result<(), SqlError> {
+    if !hold && !transaction.in_block() {
         let message = "DECLARE CURSOR can only be used in transaction blocks";
         return Err(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
     }
-    if has_cursor(backend.session_state.get(), name) {
+    if has_cursor(objects, name) {
         return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, format!("cursor \"{name}\" already exists")));
     }
     Ok(())
@@ -437,7 +443,7 @@ async fn next_cursor_row(
             let wanted = progress.rows_needed(cursor.at);
             while rows.len() < wanted && !*ended {
                 match suspended::next_row_of(backend, pending, progress.rows_ahead(rows.len()), deadline).await? {
-                    Some(row) => retain_row(backend, &mut cursor.memory, rows, row)?,
+                    Some(row) => retain_row(&backend.memory_quota(), &mut cursor.memory, rows, row)?,
                     None => *ended = true,
                 }
             }
@@ -488,12 +494,12 @@ async fn next_cursor_row(
 
 /// Retains a fetched row for backward scans, and charges its memory.
 fn retain_row(
-    backend: &Backend,
+    quota: &MemoryQuota,
     memory: &mut MemoryCharge,
     rows: &mut Vec<Vec<Datum>>,
     row: Vec<Datum>,
 ) -> Result<(), SqlError> {
-    memory.add(&backend.memory_quota(), sinks::row_bytes(&row))?;
+    memory.add(quota, sinks::row_bytes(&row))?;
     rows.push(row);
     Ok(())
 }
@@ -505,7 +511,7 @@ async fn buffer_all_rows(backend: &mut Backend, cursor: &mut Cursor, deadline: O
     };
     while !*ended {
         match suspended::next_row_of(backend, pending, usize::MAX, deadline).await? {
-            Some(row) => retain_row(backend, &mut cursor.memory, rows, row)?,
+            Some(row) => retain_row(&backend.memory_quota(), &mut cursor.memory, rows, row)?,
             None => *ended = true,
         }
         if rows.len() * cursor.columns.len().max(1) > BUFFERED_VALUES_MAX {

@@ -47,7 +47,7 @@ pub(crate) async fn run_statement(
             return Err(Failure::RetryOnPrimary);
         }
     }
-    check_not_failed(backend, &prepared)?;
+    check_not_failed(&backend.state, &prepared)?;
     send_binder_notices(&prepared, client);
     let Some(statement) = prepared.statement() else { return Ok(Completed::Empty) };
     authorize(backend, statement)?;
@@ -98,9 +98,9 @@ fn send_binder_notices(prepared: &Prepared, client: &mut impl Client) {
 }
 
 /// Fails with 25P02 in a failed block, unless the statement ends the block or rolls back to a savepoint.
-pub(crate) fn check_not_failed(backend: &Backend, prepared: &Prepared) -> Result<(), SqlError> {
+pub(crate) fn check_not_failed(transaction: &TransactionState, prepared: &Prepared) -> Result<(), SqlError> {
     use cairn_sql_binder::utility::Utility;
-    if !backend.is_failed() {
+    if !transaction.is_failed() {
         return Ok(());
     }
     match prepared.statement() {

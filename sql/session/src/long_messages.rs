@@ -112,8 +112,14 @@ impl Session {
         let backend = &mut self.backend;
         backend.begin_message()?;
         backend.record_statement_time();
-        let statement: Rc<NamedStatement> =
-            portal::check_bind(backend, portal, statement, values.len(), &result_formats)?;
+        let statement: Rc<NamedStatement> = portal::check_bind(
+            backend.session_state.get(),
+            &backend.state,
+            portal,
+            statement,
+            values.len(),
+            &result_formats,
+        )?;
         portal::admit_bind(backend, portal, &statement)?;
         let types: Arc<[Type]> = statement.params.clone();
         let formats: Vec<Format> = (0..values.len()).map(|index| formats.of(index)).collect();

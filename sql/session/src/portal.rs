@@ -15,6 +15,7 @@ use cairn_sql_exec::plan::prepare;
 use cairn_sql_exec::plan::prepared::{Columns, Prepared};
 use cairn_sql_exec::quota;
 use cairn_sql_exec::transaction::handover::{Mobility, move_request};
+use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_types::encoding::Encoding;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::memory_quota::MemoryCharge;
@@ -119,7 +120,8 @@ impl Session {
     ) -> Result<(), SqlError> {
         let backend = &mut self.backend;
         backend.record_statement_time();
-        let statement = check_bind(backend, portal, statement, count, &result_formats)?;
+        let statement =
+            check_bind(backend.session_state.get(), &backend.state, portal, statement, count, &result_formats)?;
         admit_bind(backend, portal, &statement)?;
         let types = &statement.params;
         let encoding = backend.encoding();
@@ -137,8 +139,8 @@ impl Session {
     /// Handles Describe for a statement. Returns its parameter types and result columns.
     pub fn describe_statement(&mut self, name: &str) -> Result<(Arc<[Type]>, Columns), SqlError> {
         let backend = &mut self.backend;
-        let statement = find_statement(backend, name)?;
-        dispatch::check_not_failed(backend, &statement.prepared.borrow())?;
+        let statement = find_statement(backend.session_state.get(), name)?;
+        dispatch::check_not_failed(&backend.state, &statement.prepared.borrow())?;
         Ok((statement.params.clone(), statement.columns.clone()))
     }
 
@@ -149,7 +151,7 @@ impl Session {
             return Ok((Some(cursor.columns.clone()), Formats::default()));
         }
         let portal = backend.session_state.get().portals.get(name).ok_or_else(|| no_portal(name))?;
-        dispatch::check_not_failed(backend, &portal.statement.prepared.borrow())?;
+        dispatch::check_not_failed(&backend.state, &portal.statement.prepared.borrow())?;
         Ok((portal.statement.columns.clone(), portal.formats.clone()))
     }
 
@@ -217,7 +219,7 @@ pub(crate) fn charge_statement(backend: &Backend, name: &str, prepared: &Prepare
 pub(crate) fn admit_parse(backend: &mut Backend, name: &str, prepared: &Prepared) -> Result<(), SqlError> {
     let is_admitted = match backend.mobility {
         Mobility::OnCoordinator => copy_may_store(backend, name) && statements::may_parse(backend, prepared),
-        _ if reader::number(backend).is_none() => true,
+        _ if reader::number(&backend.core, backend.session_state.get()).is_none() => true,
         _ => copy_may_store(backend, name) && reader::may_parse(backend, prepared),
     };
     if is_admitted { Ok(()) } else { Err(move_request()) }
@@ -226,7 +228,8 @@ pub(crate) fn admit_parse(backend: &mut Backend, name: &str, prepared: &Prepared
 /// Like [`admit_parse`], for a Bind.
 #[inline]
 pub(crate) fn admit_bind(backend: &Backend, portal: &str, statement: &NamedStatement) -> Result<(), SqlError> {
-    let is_copy = backend.mobility == Mobility::OnCoordinator || reader::number(backend).is_some();
+    let is_copy = backend.mobility == Mobility::OnCoordinator
+        || reader::number(&backend.core, backend.session_state.get()).is_some();
     let is_admitted = !is_copy || copy_may_bind(backend, portal, statement);
     if is_admitted { Ok(()) } else { Err(move_request()) }
 }
@@ -250,7 +253,7 @@ pub(crate) fn new_named_statement(
     name: &str,
     prepared: Rc<Prepared>,
 ) -> Result<NamedStatement, SqlError> {
-    dispatch::check_not_failed(backend, &prepared)?;
+    dispatch::check_not_failed(&backend.state, &prepared)?;
     let columns = result_columns(backend.session_state.get(), &prepared);
     let prepared_at = backend.settings.decoded().eval.statement_start;
     Ok(NamedStatement {
@@ -278,8 +281,8 @@ fn result_columns(named: &NamedObjects, prepared: &Prepared) -> Columns {
     }
 }
 
-pub(crate) fn find_statement(backend: &Backend, name: &str) -> Result<Rc<NamedStatement>, SqlError> {
-    backend.session_state.get().statements.get(name).cloned().ok_or_else(|| {
+pub(crate) fn find_statement(objects: &NamedObjects, name: &str) -> Result<Rc<NamedStatement>, SqlError> {
+    objects.statements.get(name).cloned().ok_or_else(|| {
         let message = match name {
             "" => "unnamed prepared statement does not exist".to_owned(),
             name => format!("prepared statement \"{name}\" does not exist"),
@@ -290,14 +293,15 @@ pub(crate) fn find_statement(backend: &Backend, name: &str) -> Result<Rc<NamedSt
 
 /// Validates the parameter count, portal name and result formats of a Bind message, and returns its statement.
 pub(crate) fn check_bind(
-    backend: &Backend,
+    objects: &NamedObjects,
+    transaction: &TransactionState,
     portal: &str,
     statement_name: &str,
     count: usize,
     result_formats: &Formats,
 ) -> Result<Rc<NamedStatement>, SqlError> {
-    let statement = find_statement(backend, statement_name)?;
-    dispatch::check_not_failed(backend, &statement.prepared.borrow())?;
+    let statement = find_statement(objects, statement_name)?;
+    dispatch::check_not_failed(transaction, &statement.prepared.borrow())?;
     let wanted = statement.params.len();
     if count != wanted {
         let message = format!(
@@ -305,9 +309,7 @@ pub(crate) fn check_bind(
         );
         return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));
     }
-    if !portal.is_empty()
-        && (backend.session_state.get().portals.has(portal) || backend.session_state.get().cursors.contains_key(portal))
-    {
+    if !portal.is_empty() && (objects.portals.has(portal) || objects.cursors.contains_key(portal)) {
         let message = format!("cursor \"{portal}\" already exists");
         return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, message));
     }

@@ -118,7 +118,7 @@ impl Session {
                 completed
             }
             PortalState::Done => {
-                dispatch::check_not_failed(backend, &statement.prepared.borrow())?;
+                dispatch::check_not_failed(&backend.state, &statement.prepared.borrow())?;
                 Ok(Completed::Tag(done_tag(&statement)))
             }
         };
@@ -174,7 +174,7 @@ impl Session {
 /// Runs a Query message that has no cached plan, except for the statements that have run on another core. It may pin
 /// the session to the catalog shard.
 async fn parse_and_run(backend: &mut Backend, text: &str, client: &mut impl Client) -> Result<(), Failure> {
-    let is_on_reader = reader::number(backend).is_some();
+    let is_on_reader = reader::number(&backend.core, backend.session_state.get()).is_some();
     let is_copy = is_on_reader || backend.mobility == Mobility::OnCoordinator;
     if text.len() > LONG_BYTES {
         if is_on_reader {
@@ -224,7 +224,7 @@ fn may_move(backend: &mut Backend, prepared: &Prepared, params: &[Datum], option
         reader_policy::record_statement(backend, prepared, options);
     }
     match backend.mobility {
-        Mobility::Fixed => reader::number(backend).is_some(),
+        Mobility::Fixed => reader::number(&backend.core, backend.session_state.get()).is_some(),
         Mobility::OnCatalogShard => departure::should_leave(backend, prepared, params, options),
         Mobility::OnCoordinator => true,
     }
@@ -328,7 +328,7 @@ async fn run_and_commit(
     options: ResultOptions<'_>,
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
-    dispatch::check_not_failed(backend, &prepared)?;
+    dispatch::check_not_failed(&backend.state, &prepared)?;
     control::check_outside_block(backend, command, options)?;
     let completed =
         dispatch::run_statement(backend, prepared, &[], ResultOptions { alone: true, ..options }, client).await?;
@@ -344,7 +344,7 @@ async fn resume_portal(
     rows_max: Option<u64>,
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
-    dispatch::check_not_failed(backend, &statement.prepared.borrow())?;
+    dispatch::check_not_failed(&backend.state, &statement.prepared.borrow())?;
     let columns = statement.columns.clone().unwrap_or_else(|| [].into());
     let limit = rows_max.unwrap_or(u64::MAX);
     let sent = suspended::send_pending_rows(

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use cairn_sql_binder::remote::explained_text;
 use cairn_sql_binder::tree::{Expr, Statement as Bound};
-use cairn_sql_binder::utility::{Discard, TableLock, TransactionModes, Utility};
+use cairn_sql_binder::utility::{Discard, TransactionModes, Utility};
 use cairn_sql_commands::ddl::apply;
 use cairn_sql_commands::{capture, copy, databases, explain, roles, temp_tables};
 use cairn_sql_distributed::participant::savepoints;
@@ -32,7 +32,7 @@ use cairn_txn::{Decision, TableLockMode, Wait};
 
 use crate::local::moving;
 use crate::portal::{self, NamedStatement, check_param_domain};
-use crate::state::SessionStateExt;
+use crate::state::{NamedObjects, SessionStateExt};
 use crate::{audit, backup, cursor, dispatch, replan};
 
 pub(crate) async fn run_utility(
@@ -169,11 +169,11 @@ pub(crate) async fn run_utility(
         }
         Utility::Execute { name, args, positions } => {
             let values = evaluate_execute_arguments(backend, name, args, positions, params)?;
-            let statement = portal::find_statement(backend, name)?;
+            let statement = portal::find_statement(backend.session_state.get(), name)?;
             let prepared = replan::revalidate_statement(backend, &statement);
             return Box::pin(dispatch::run_statement(backend, prepared, &values, options, client)).await;
         }
-        Utility::Deallocate(name) => return run_deallocate(backend, name.as_deref()),
+        Utility::Deallocate(name) => return run_deallocate(backend.session_state.get_mut(), name.as_deref()),
         Utility::Discard(what) => return run_discard(backend, *what, options, deadline, client).await,
         Utility::Copy(_) => return copy::run_copy(backend, &prepared, params, deadline, client).await,
         Utility::Explain { statement, .. }
@@ -181,7 +181,7 @@ pub(crate) async fn run_utility(
                 && let Utility::Execute { name, args, positions } = &**inner =>
         {
             let values = evaluate_execute_arguments(backend, name, args, positions, params)?;
-            let named = portal::find_statement(backend, name)?.prepared.borrow().clone();
+            let named = portal::find_statement(backend.session_state.get(), name)?.prepared.borrow().clone();
             let command = prepared.text.strip_suffix(explained_text(&prepared.text)?).unwrap_or_default();
             let text = format!("{command}{}", named.text);
             let explained = prepare::prepare_one(backend, &text, &revalidate::params_of(&named))?;
@@ -200,8 +200,8 @@ pub(crate) async fn run_utility(
             done.map_err(|reason| SqlError::new(SqlState::IO_ERROR, reason))?;
             "CHECKPOINT"
         }
-        Utility::LockTable { mode, nowait, .. } => {
-            run_lock_table(backend, prepared.clone(), *mode, *nowait, deadline).await?;
+        Utility::LockTable { nowait, .. } => {
+            run_lock_table(backend, prepared.clone(), *nowait, deadline).await?;
             "LOCK TABLE"
         }
         Utility::Declare { .. } => {
@@ -406,7 +406,7 @@ fn evaluate_execute_arguments(
     positions: &[u32],
     params: &[Datum],
 ) -> Result<Vec<Datum>, SqlError> {
-    let statement = portal::find_statement(backend, name)?;
+    let statement = portal::find_statement(backend.session_state.get(), name)?;
     if statement.params.is_empty() {
         // PostgreSQL ignores the arguments in this case.
         return Ok(Vec::new());
@@ -429,15 +429,15 @@ fn evaluate_execute_arguments(
     })
 }
 
-fn run_deallocate(backend: &mut Backend, name: Option<&str>) -> Result<Completed, Failure> {
+fn run_deallocate(objects: &mut NamedObjects, name: Option<&str>) -> Result<Completed, Failure> {
     match name {
         Some(name) => {
-            portal::find_statement(backend, name)?;
-            backend.session_state.get_mut().statements.remove(name);
+            portal::find_statement(objects, name)?;
+            objects.statements.remove(name);
             Ok(Completed::tag("DEALLOCATE"))
         }
         None => {
-            backend.session_state.get_mut().statements.clear();
+            objects.statements.clear();
             Ok(Completed::tag("DEALLOCATE ALL"))
         }
     }
@@ -510,7 +510,6 @@ async fn run_vacuum(
 async fn run_lock_table(
     backend: &mut Backend,
     mut prepared: Rc<Prepared>,
-    mode: TableLock,
     nowait: bool,
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
@@ -520,16 +519,9 @@ async fn run_lock_table(
     }
     backend.begin_statement()?;
     let wait = if nowait { Wait::NoWait } else { Wait::Wait };
-    let mode = match mode {
-        TableLock::Shared => TableLockMode::AccessShare,
-        TableLock::RowShare => TableLockMode::RowShare,
-        TableLock::RowExclusive => TableLockMode::RowExclusive,
-        TableLock::OneAtATime => TableLockMode::ShareUpdateExclusive,
-        TableLock::Share => TableLockMode::Share,
-        TableLock::ShareRowExclusive => TableLockMode::ShareRowExclusive,
-        TableLock::ExclusiveExceptReads => TableLockMode::Exclusive,
-        TableLock::Exclusive => TableLockMode::AccessExclusive,
-    };
+    let keywords = cairn_sql_parser::grammar::parse_lock_mode(&prepared.text)?;
+    let mode = TableLockMode::ALL.into_iter().find(|mode| mode.keywords().eq_ignore_ascii_case(&keywords));
+    let mode = mode.ok_or_else(|| SqlError::internal(format!("unknown lock mode {keywords}")))?;
     // Rebind after a wait, because a name may then mean another table.
     loop {
         prepared = revalidate::rebind_if_stale(backend, prepared).await?;

@@ -3,6 +3,8 @@
 
 use cairn_tests::{Client, Cluster, Postgres, Server};
 
+use crate::fixture_objects::{SMALL_FILES, fixtures, run_script, unpack};
+
 const MODES: [&str; 8] = [
     "access share",
     "row share",
@@ -131,6 +133,25 @@ fn postgresql_has_the_recorded_conflicts() {
 }
 
 #[test]
+fn the_mode_applies_however_the_statement_arrives() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    client.ok("create table share ();
+        create function f() returns void language sql as 'select; lock share in row share mode'");
+    for statement in [
+        "; /* in share mode */ LOCK share IN ROW SHARE MODE;",
+        "select f()",
+        "do 'begin lock share in row share mode; end'",
+        "do $$ begin execute 'select; lock share in row share mode'; end $$",
+    ] {
+        client.ok("begin");
+        assert!(client.run_extended(statement, None).1.is_none(), "{statement}");
+        assert_eq!(client.ok("select mode from pg_locks where relation = 'share'::regclass").text(), "RowShareLock");
+        client.ok("commit");
+    }
+}
+
+#[test]
 fn plain_tables() {
     let server = Server::start(&[]);
     check("", || server.connect());
@@ -165,18 +186,25 @@ fn global_tables() {
 
 #[test]
 fn a_prepared_transaction_keeps_its_modes_after_a_restart() {
-    let mut server = Server::start(&[]);
-    create_tables(&mut server.connect(), "");
-    let held = "begin; lock table parent in share mode; update t set n = 1 where id = 1; prepare transaction 'p'";
-    server.connect().ok(held);
+    let server = Server::start(&[]);
+    run_script(&mut server.connect(), "locks.sql");
+    check_restored_modes(server);
+    for fixture in fixtures("locks-") {
+        let server = Server::prepare(&SMALL_FILES);
+        unpack(&fixture, &server.data());
+        check_restored_modes(server);
+    }
+}
+
+fn check_restored_modes(mut server: Server) {
     server.kill();
-    server.restart().expect("the server restarts");
+    server.restart().expect("the directory opens");
     for (statement, waits) in [
         ("begin; lock table parent in share mode", false),
         ("insert into parent values (4)", true),
         ("begin; lock table t in share mode", true),
         ("begin; lock table t in row exclusive mode", false),
     ] {
-        assert_waits(&mut server.connect(), statement, waits, held);
+        assert_waits(&mut server.connect(), statement, waits, "locks.sql");
     }
 }

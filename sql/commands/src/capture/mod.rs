@@ -18,8 +18,10 @@ use cairn_sql_catalog::remote_ddl::RemoteSchema;
 use cairn_sql_catalog::schema::{Relation, Sequence, TableKind};
 use cairn_sql_exec::auth::current_role::current_user;
 use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::core::activity::SessionActivity;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::schema_messages::{Replay, is_local_schema, publishes_ddl, send_new_bounds};
+use cairn_sql_exec::settings::Settings;
 use cairn_sql_types::SqlError;
 use cairn_sql_types::functions::{quote_ident, quote_literal};
 
@@ -66,7 +68,7 @@ impl CapturedDdl {
         if names_roles(ddl) {
             name_session_user(backend, &mut text)?;
         }
-        let mut replay = in_session(backend, &text);
+        let mut replay = in_session(&backend.settings, &backend.activity, &text);
         // A body may refer to temporary tables.
         replay.settings.insert("check_function_bodies".to_owned(), "off".to_owned());
         Ok(Some(Box::new(Self { replay, before })))
@@ -146,10 +148,11 @@ fn altered_sequences(ddl: &Ddl) -> Vec<&Sequence> {
 }
 
 /// Adds the session's role and settings to a statement.
-fn in_session(backend: &Backend, text: &StatementText<'_>) -> Replay {
+fn in_session(settings: &Settings, activity: &SessionActivity, text: &StatementText<'_>) -> Replay {
     let names = SETTINGS.into_iter().map(str::to_owned).chain(text.settings_from_current());
-    let settings = names.filter_map(|name| backend.settings.get(&name).ok().map(|value| (name, value))).collect();
-    Replay { sql: text.edited(), role: Some(current_user(&backend.settings, &backend.activity).to_owned()), settings }
+    let role = Some(current_user(settings, activity).to_owned());
+    let settings = names.filter_map(|name| settings.get(&name).ok().map(|value| (name, value))).collect();
+    Replay { sql: text.edited(), role, settings }
 }
 
 /// Returns whether `SESSION_USER` in the statement is a role specification, and not an expression.

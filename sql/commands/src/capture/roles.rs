@@ -7,6 +7,7 @@ use cairn_sql_binder::utility::{RoleCommand, Utility};
 use cairn_sql_catalog::Oid;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Severity};
+use cairn_sql_exec::core::Core;
 use cairn_sql_exec::schema_messages::publishes_ddl;
 use cairn_sql_types::functions::quote_literal;
 use cairn_sql_types::{SqlError, SqlState};
@@ -28,7 +29,7 @@ pub fn capture_role_statement(
         _ => return Ok(()),
     };
     let is_shared = !matches!(command, Some(RoleCommand::DropOwned { .. } | RoleCommand::Reassign { .. }));
-    let mut others = if is_shared { other_publishers(backend) } else { Vec::new() };
+    let mut others = if is_shared { other_publishers(&backend.core, backend.database.oid) } else { Vec::new() };
     let database = match publishes_ddl(&backend.catalog()) {
         true => Some(backend.database.oid),
         false => others.pop_if(|_| is_alone && !backend.in_block()),
@@ -48,7 +49,7 @@ pub fn capture_role_statement(
         let verifier = shared.role_by_oid(role).and_then(|role| role.password.as_deref());
         text.replace_constant_after("password", verifier.unwrap_or_default());
     }
-    let mut replay = in_session(backend, &text);
+    let mut replay = in_session(&backend.settings, &backend.activity, &text);
     // A copy in the same cluster has the same roles.
     let condition =
         if matches!(command, Some(RoleCommand::Create { .. })) { "duplicate_object" } else { "undefined_object" };
@@ -58,10 +59,9 @@ pub fn capture_role_statement(
 }
 
 /// Returns the other databases that publish DDL, in a fixed order.
-fn other_publishers(backend: &Backend) -> Vec<Oid> {
-    let databases = backend.core.databases.borrow();
-    let others =
-        databases.values().filter(|other| other.oid != backend.database.oid && publishes_ddl(&other.catalog()));
+fn other_publishers(core: &Core, database: Oid) -> Vec<Oid> {
+    let databases = core.databases.borrow();
+    let others = databases.values().filter(|other| other.oid != database && publishes_ddl(&other.catalog()));
     let mut others: Vec<Oid> = others.map(|other| other.oid).collect();
     others.sort_unstable();
     others

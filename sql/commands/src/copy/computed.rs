@@ -10,15 +10,16 @@ use cairn_sql_catalog::schema::{Materialized, Table, TableKind};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::Client;
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::settings::Settings;
 use cairn_sql_exec::transaction::locks;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 
 use crate::ddl::{DdlContext, DdlResult, apply, stop_from_catalog_error};
 
 /// Fails if the statement names computed values and may not.
-pub(super) fn check(backend: &Backend, copy: &Copy) -> Result<(), SqlError> {
+pub(super) fn check(settings: &Settings, copy: &Copy) -> Result<(), SqlError> {
     let CopySource::Table(table, columns) = &copy.source else { return Ok(()) };
-    if copy.from && backend.settings.is_restoring() {
+    if copy.from && settings.is_restoring() {
         return Ok(());
     }
     if copy.from && table.materialized().is_some() {

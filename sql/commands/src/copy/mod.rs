@@ -60,7 +60,7 @@ pub async fn run_copy(
     }
     let Some(Statement::Utility(utility)) = prepared.statement() else { unreachable!("called for COPY") };
     let Utility::Copy(copy) = &**utility else { unreachable!("called for COPY") };
-    computed::check(backend, copy)?;
+    computed::check(&backend.settings, copy)?;
     if let CopySource::Table(table, _) = &copy.source
         && copy.from
         && !table.is_temporary()

@@ -15,6 +15,7 @@ use cairn_sql_exec::client::Client;
 use cairn_sql_exec::execute::bulk_load;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::moved_rows::{BULK_LOAD, MOVED_ROWS};
+use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_short::Stop;
 use cairn_sql_short::foreign_key::is_identical;
 use cairn_sql_types::io::send;
@@ -22,6 +23,7 @@ use cairn_sql_types::{Datum, SqlError};
 use cairn_txn::{SpaceId, WriteMark};
 use rustc_hash::{FxHashMap, FxHashSet};
 
+use crate::participant::pool::DistributedState;
 use crate::state::RemoteStateExt;
 
 /// The name of the setting, and of the ParameterStatus message that carries the reports.
@@ -102,7 +104,7 @@ pub(crate) async fn collect_change_reports(
     deadline: Option<Instant>,
 ) -> Result<Vec<String>, Failure> {
     let tables = parse_capture_setting(backend, setting);
-    let reused = reused_keys(backend, &tables);
+    let reused = reused_keys(backend.remote_state.get(), &backend.state, &tables);
     let (mut seen, mut report) = (0, Vec::new());
     loop {
         match next_captured_changes(backend, &tables, &reused, seen) {
@@ -152,10 +154,10 @@ fn parse_capture_setting(backend: &mut Backend, text: Arc<str>) -> Rc<CapturedTa
 }
 
 /// Returns the keys whose old and new versions belong to different rows, as after `SET id = id - 1`.
-fn reused_keys(backend: &Backend, captured: &CapturedTables) -> ReusedKeys {
+fn reused_keys(state: &DistributedState, transaction: &TransactionState, captured: &CapturedTables) -> ReusedKeys {
     let mut reused = ReusedKeys::default();
-    let Some(active) = backend.state.active_ref() else { return reused };
-    for (space, key) in active.txn.reinserted_since(backend.remote_state.get().capture.mark) {
+    let Some(active) = transaction.active_ref() else { return reused };
+    for (space, key) in active.txn.reinserted_since(state.capture.mark) {
         if captured.tables.contains_key(&space) {
             reused.entry(space).or_default().insert(key.to_vec());
         }

@@ -18,9 +18,11 @@ use cairn_sql_catalog::sharding::GLOBAL_INDEX_SCHEMA;
 use cairn_sql_catalog::trigger::Event;
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::core::Core;
 use cairn_sql_exec::failure::{Failure, txn_error};
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::transaction::locks;
+use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_router::sharding::{distribution_columns, set_for_key};
 use cairn_sql_short::distributed::UniqueKey;
 use cairn_sql_short::distributed::keys::{affected_keys, referenced_columns};
@@ -410,7 +412,7 @@ pub(crate) async fn enforce(
         // Under READ COMMITTED, checks must see the rows of the transactions that the statement has waited for.
         backend.remote_state.get_mut().holds_snapshot = false;
         if level > Enforcement::UniqueKeys {
-            advance_command(backend)?;
+            advance_command(&backend.core, &mut backend.state)?;
         }
         let constraints = cross_shard_constraints(backend);
         let (changes, misplaced) = decode_change_reports(backend, &constraints)?;
@@ -449,9 +451,8 @@ pub(crate) async fn enforce(
 
 /// Starts a new command in the transaction: earlier writes stay, and later reads are as recent as the isolation
 /// level allows.
-pub(crate) fn advance_command(backend: &mut Backend) -> Result<(), SqlError> {
-    let core = backend.core.clone();
-    match backend.state.active() {
+pub(crate) fn advance_command(core: &Core, transaction: &mut TransactionState) -> Result<(), SqlError> {
+    match transaction.active() {
         Some(active) => core.with_shard(|shard| shard.begin_statement(&mut active.txn)).map_err(txn_error),
         None => Ok(()),
     }

@@ -24,7 +24,7 @@ use cairn_sql_commands::internal;
 use cairn_sql_exec::auth::role_switch::RoleSwitch;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::failure::Failure;
-use cairn_sql_exec::transaction::state::ActiveTransaction;
+use cairn_sql_exec::transaction::state::{ActiveTransaction, TransactionState};
 use cairn_sql_router::placement::TableLocation;
 use cairn_sql_router::sharding::{
     distribution_columns, expand_row, parameter_rows, quoted_column_list, set_for_values,
@@ -151,7 +151,9 @@ pub(crate) async fn enforce_foreign_keys(
                 wanted.insert(bytes, values);
             }
         }
-        if !wanted.is_empty() && !defer_check(backend, table, key, &mut wanted, false) {
+        if !wanted.is_empty()
+            && !defer_check(backend.remote_state.get_mut(), &backend.state, table, key, &mut wanted, false)
+        {
             let missing = missing_parents(backend, table, key, &wanted, deadline).await?;
             // An action may have changed a row again since it was reported.
             let may_be_outdated =
@@ -188,15 +190,22 @@ fn referencing_values(
 }
 
 /// Queues the check if the constraint is deferred. Returns whether it is.
-fn defer_check(backend: &mut Backend, table: &Table, key: &ForeignKey, values: &mut KeyValues, is_gone: bool) -> bool {
+fn defer_check(
+    state: &mut DistributedState,
+    transaction: &TransactionState,
+    table: &Table,
+    key: &ForeignKey,
+    values: &mut KeyValues,
+    is_gone: bool,
+) -> bool {
     let deferred = |active: &ActiveTransaction| active.deferrals.is_deferred(key.oid, key.deferral);
-    if !backend.state.active_ref().is_some_and(deferred) {
+    if !transaction.active_ref().is_some_and(deferred) {
         return false;
     }
     let values = std::mem::take(values);
-    let newest = backend.state.active_ref().and_then(|active| active.savepoints.last());
+    let newest = transaction.active_ref().and_then(|active| active.savepoints.last());
     let since = newest.map_or(0, |savepoint| savepoint.remote_checks);
-    backend.remote_state.get_mut().pending_values((table.oid, key.oid), is_gone, since).extend(values);
+    state.pending_values((table.oid, key.oid), is_gone, since).extend(values);
     true
 }
 
@@ -444,7 +453,9 @@ async fn check_no_children(
     restricts: bool,
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
-    if gone.is_empty() || (!restricts && defer_check(backend, child, key, &mut gone, true)) {
+    if gone.is_empty()
+        || (!restricts && defer_check(backend.remote_state.get_mut(), &backend.state, child, key, &mut gone, true))
+    {
         return Ok(());
     }
     // Another row of the statement may now have the key.
@@ -557,7 +568,7 @@ async fn run_foreign_key_query(
     let all_types = types.iter().copied().cycle().take(rows.iter().map(Vec::len).sum());
     backend.remote_state.get_mut().may_delete = text.starts_with("DELETE");
     let Some(location) = TableLocation::of_table(table) else {
-        cross_shard::advance_command(backend)?;
+        cross_shard::advance_command(&backend.core, &mut backend.state)?;
         backend.remote_state.get_mut().captures_locally = true;
         let (types, values): (Vec<TypeId>, Vec<Datum>) = all_types.zip(rows.iter().flatten().cloned()).unzip();
         let _owner = RoleSwitch::for_action(backend, table);

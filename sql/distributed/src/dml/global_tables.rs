@@ -261,7 +261,7 @@ async fn execute_on_each_set(
 ) -> Result<(), Failure> {
     for set in replica_sets {
         let work = async |backend: &mut Backend, participant: &mut Participant| {
-            results::queue_remote_statement(backend, participant, (text, values))?;
+            results::queue_remote_statement(&backend.catalog(), participant, (text, values))?;
             Ok(deadlock::receive_batch(backend, participant, deadline).await.map(drop)?)
         };
         pool::with_participant(backend, set, false, deadline, work).await?;

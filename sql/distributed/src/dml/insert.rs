@@ -55,19 +55,17 @@ pub(crate) fn check_constants(backend: &Backend, write: &Prepared, params: &[Dat
 }
 
 /// Returns whether the text of ON CONFLICT and RETURNING can be forwarded unchanged.
-pub(crate) fn can_forward_insert_clauses(backend: &Backend, insert: &Insert, prepared: &Prepared) -> bool {
+pub(crate) fn can_forward_insert_clauses(catalog: &Catalog, insert: &Insert, prepared: &Prepared) -> bool {
     *prepared.has_shippable_clauses.get_or_init(|| {
         let is_renamed =
             prepared.bound.as_ref().is_some_and(|bound| bound.flags.through_view || bound.flags.numbers_tables);
         let has_policies = prepared.bound.as_ref().is_some_and(|bound| bound.flags.has_policies);
-        if has_policies
-            || insert.on_conflict.is_some() && partitions_have_global_indexes(&backend.catalog(), &insert.table)
-        {
+        if has_policies || insert.on_conflict.is_some() && partitions_have_global_indexes(catalog, &insert.table) {
             return false;
         }
         let mut statement = Statement::Insert(Box::new(insert.clone()));
-        !(prepared.is_fragment || is_renamed || has_coordinated_actions(&statement, &backend.catalog()))
-            && statement.insert_clauses_are_shippable(&prepared.text, &backend.catalog(), &insert.table)
+        !(prepared.is_fragment || is_renamed || has_coordinated_actions(&statement, catalog))
+            && statement.insert_clauses_are_shippable(&prepared.text, catalog, &insert.table)
     })
 }
 

@@ -41,7 +41,7 @@ pub(super) async fn lock(
     if table.clusters.is_empty() {
         backend.require_catalog_shard()?;
         backend.remote_state.get_mut().captures_locally = true;
-        cross_shard::advance_command(backend)?;
+        cross_shard::advance_command(&backend.core, &mut backend.state)?;
         return Ok(Rows::new());
     }
     let catalog = backend.catalog();

@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::shared::FIRST_DATABASE;
-use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Severity};
 use cairn_sql_exec::core::Core;
 use cairn_sql_exec::core::replica_sets::is_generated_name;
@@ -17,8 +16,7 @@ use cairn_sql_types::{SqlError, SqlState};
 
 use crate::commit::heartbeat;
 use crate::participant::connection::{OutOfBandSender, RemoteSession};
-use crate::participant::pool::unreachable_error;
-use crate::state::RemoteStateExt;
+use crate::participant::pool::{DistributedState, unreachable_error};
 use crate::transaction::recovery;
 
 /// A database that the current transaction drops.
@@ -89,20 +87,21 @@ pub(crate) async fn open_remote_session(
 
 /// Schedules a database to be dropped from the other replica sets after DROP DATABASE has committed.
 pub(crate) async fn schedule_remote_database_drop(
-    backend: &mut Backend,
+    core: &Rc<Core>,
+    state: &mut DistributedState,
     database: Oid,
     client: &mut impl Client,
 ) -> Result<(), SqlError> {
-    let name = backend.core.remote_database_name(database);
-    if !backend.core.has_remote_tiers() || !is_generated_name(&name) {
+    let name = core.remote_database_name(database);
+    if !core.has_remote_tiers() || !is_generated_name(&name) {
         return Ok(());
     }
-    let (mark, tiers) = (recovery::cluster_id(&backend.core).await?, backend.core.remote_tiers());
+    let (mark, tiers) = (recovery::cluster_id(core).await?, core.remote_tiers());
     let mut replica_sets: Vec<Arc<str>> = Vec::new();
     for (replica_set, _) in tiers.iter().flat_map(|tier| &tier.clusters) {
         let is_ours = async {
-            recovery::verify_replica_set(&backend.core, replica_set).await?;
-            recovery::check_database_ownership(&backend.core, replica_set, &name, &mark).await
+            recovery::verify_replica_set(core, replica_set).await?;
+            recovery::check_database_ownership(core, replica_set, &name, &mark).await
         };
         match is_ours.await {
             Ok(()) => replica_sets.push(replica_set.clone()),
@@ -110,8 +109,7 @@ pub(crate) async fn schedule_remote_database_drop(
             Err(reason) => warn_not_dropped(&name, replica_set, &reason, client),
         }
     }
-    backend.remote_state.get_mut().dropped_database =
-        Some(DroppedDatabase { oid: database, remote_name: name, replica_sets });
+    state.dropped_database = Some(DroppedDatabase { oid: database, remote_name: name, replica_sets });
     Ok(())
 }
 

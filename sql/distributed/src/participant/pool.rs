@@ -15,6 +15,7 @@ use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::core::Core;
 use cairn_sql_exec::core::replica_sets::RemovalFlag;
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Access, SnapshotPin, Timestamp};
 use tokio::task::JoinHandle;
@@ -434,7 +435,7 @@ async fn connect_participant(
         },
     };
     if participant.is_enlisted {
-        savepoints::sync_savepoints(backend, &mut participant);
+        savepoints::sync_savepoints(backend.remote_state.get(), &backend.state, &mut participant);
     }
     if let Err(error) = settings::sync_settings(backend, &mut participant) {
         backend.remote_state.get_mut().put_back(participant);
@@ -484,14 +485,13 @@ fn enlist_participant(backend: &mut Backend, participant: &mut Participant, newe
         Some(at) => participant.remote.defer(Step::Clock(ClockStep::ReadPast(at.0))),
         None => backend.remote_state.get().send_snapshot(participant),
     }
-    savepoints::sync_savepoints(backend, participant);
+    savepoints::sync_savepoints(backend.remote_state.get(), &backend.state, participant);
     Ok(())
 }
 
 /// Returns whether the current transaction has been READ ONLY since its first statement.
-pub(crate) fn is_always_read_only(backend: &Backend) -> bool {
-    !backend.remote_state.get().began_writable
-        && backend.state.active_ref().is_some_and(|active| active.access == Access::ReadOnly)
+pub(crate) fn is_always_read_only(state: &DistributedState, transaction: &TransactionState) -> bool {
+    !state.began_writable && transaction.active_ref().is_some_and(|active| active.access == Access::ReadOnly)
 }
 
 /// Returns whether the current transaction validates its reads at commit if it writes.
@@ -510,7 +510,7 @@ fn participant_isolation(backend: &mut Backend) -> Result<IsolationLevel, SqlErr
     let Some(active) = backend.state.active_ref() else {
         return Err(SqlError::internal("no transaction for a participant to join"));
     };
-    let (isolation, only_reads) = (active.isolation, is_always_read_only(backend));
+    let (isolation, only_reads) = (active.isolation, is_always_read_only(backend.remote_state.get(), &backend.state));
     Ok(match isolation {
         _ if backend.remote_state.get().is_one_query() => IsolationLevel::ReadCommitted,
         IsolationLevel::Serializable if only_reads => IsolationLevel::RepeatableRead,

@@ -13,7 +13,7 @@ use cairn_sql_catalog::schema::Table;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::layers::{RemoteSlot, Slot};
 use cairn_sql_exec::transaction::deferred;
-use cairn_sql_exec::transaction::state::Savepoint;
+use cairn_sql_exec::transaction::state::{Savepoint, TransactionState};
 use cairn_sql_router::placement::TableLocation;
 use cairn_sql_types::SqlError;
 use cairn_txn::SavepointId;
@@ -162,10 +162,9 @@ pub async fn roll_back_participants(backend: &mut Backend) -> Result<(), SqlErro
 }
 
 /// Gives a participant the coordinator's savepoints and constraint modes, with its next request.
-pub(crate) fn sync_savepoints(backend: &Backend, participant: &mut Participant) {
-    let wanted = backend.state.active_ref().map_or(&[][..], |active| &active.savepoints);
-    let steps =
-        participant.savepoints.take_commands(&participant.replica_set, wanted, &backend.remote_state.get().constraints);
+pub(crate) fn sync_savepoints(state: &DistributedState, transaction: &TransactionState, participant: &mut Participant) {
+    let wanted = transaction.active_ref().map_or(&[][..], |active| &active.savepoints);
+    let steps = participant.savepoints.take_commands(&participant.replica_set, wanted, &state.constraints);
     steps.into_iter().for_each(|step| participant.remote.defer(step));
 }
 
@@ -209,7 +208,7 @@ async fn send_set_constraints(
     new: &[ConstraintModeChange],
     deadline: Option<Instant>,
 ) -> Result<(), SqlError> {
-    sync_savepoints(backend, participant);
+    sync_savepoints(backend.remote_state.get(), &backend.state, participant);
     participant.savepoints.constraints += new.len();
     for constrain in new {
         if constrain.is_for(&participant.replica_set) {

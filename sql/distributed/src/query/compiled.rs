@@ -169,7 +169,7 @@ fn compile(backend: &mut Backend, prepared: &Prepared) -> Option<Compiled> {
         matches!(&new.source, InsertSource::Values(rows) if rows.len() == 1) && new.source.to_query().is_none();
     if !is_one_row
         || statement.split_returning().is_some()
-        || !insert::can_forward_insert_clauses(backend, new, prepared)
+        || !insert::can_forward_insert_clauses(&backend.catalog(), new, prepared)
     {
         return None;
     }

@@ -44,7 +44,7 @@ pub(crate) async fn explain_distributed(
                 results::encode_params(backend, inner, params)?,
             );
             let explain = async |backend: &mut Backend, participant: &mut Participant| {
-                results::queue_remote_statement(backend, participant, (&text, &values))?;
+                results::queue_remote_statement(&backend.catalog(), participant, (&text, &values))?;
                 Ok(deadlock::receive_batch(backend, participant, deadline).await?.rows)
             };
             let report = pool::with_participant(backend, &route.sets[0], false, deadline, explain).await?;

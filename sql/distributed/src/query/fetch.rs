@@ -29,6 +29,7 @@ use crate::query::fetched::{FetchedRows, RowBuffer};
 use crate::query::partitions::{IDENTITY_COLUMNS, fetch_by_partition};
 use crate::query::results::{self, BinaryValue};
 use crate::query::{replicas, routing};
+use crate::state::RemoteStateExt;
 use crate::transaction::snapshot;
 
 /// Maximum number of join keys in an IN list.
@@ -133,7 +134,10 @@ pub(crate) async fn fetch_remote_tables(
 /// Returns the shards that may have the rows of a reference. For a global table, that is one with a replica.
 fn shards_with_rows(backend: &Backend, mention: &TableReference, params: &[Datum]) -> Result<Vec<Arc<str>>, Failure> {
     match mention.table.clusters.is_empty() {
-        true => Ok(vec![replicas::shard_with_replica(backend, &mention.table).ok_or(Failure::Move)?]),
+        true => Ok(vec![
+            replicas::shard_with_replica(&backend.core, backend.remote_state.get(), &mention.table)
+                .ok_or(Failure::Move)?,
+        ]),
         false => Ok(routing::route_mention(backend, mention, params)?.sets),
     }
 }

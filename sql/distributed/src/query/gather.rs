@@ -9,9 +9,10 @@ use cairn_sql_binder::TableUse;
 use cairn_sql_binder::remote::TableReference;
 use cairn_sql_binder::remote::interleaved::share_rows;
 use cairn_sql_binder::tree::{Cte, OutputColumn, Query, Statement};
-use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::Table;
+use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::core::Core;
 use cairn_sql_exec::execute::stages::{self, statement_fragment};
 use cairn_sql_exec::execute::{remote_routines, remote_views};
 use cairn_sql_exec::failure::Failure;
@@ -47,7 +48,7 @@ pub(crate) async fn gather_remote_rows(
         evaluate::inline_sequence_values(backend, &mut statement, params)?;
     }
     inline_remote_tables(backend, &mut statement, |_| true, params, deadline).await?;
-    Ok(without_remote_tables(backend, statement_fragment(&prepared, statement)?))
+    Ok(without_remote_tables(&backend.core, &backend.catalog(), statement_fragment(&prepared, statement)?))
 }
 
 /// Replaces the remote tables that satisfy `wanted` by their rows.
@@ -128,12 +129,11 @@ async fn prefetch_changed_tables(
 }
 
 /// Removes the remote tables from the table list of a statement that no longer accesses them.
-pub(crate) fn without_remote_tables(backend: &Backend, mut rest: Prepared) -> Rc<Prepared> {
-    let catalog = backend.catalog();
+pub(crate) fn without_remote_tables(core: &Core, catalog: &Catalog, mut rest: Prepared) -> Rc<Prepared> {
     if let Some(bound) = &mut rest.bound {
         let is_local =
             |used: &TableUse| catalog.table(used.table).is_none_or(|table| TableLocation::of_table(table).is_none());
-        bound.tables.retain(|used| !backend.core.is_coordinator() && is_local(used));
+        bound.tables.retain(|used| !core.is_coordinator() && is_local(used));
     }
     Rc::new(rest)
 }
@@ -158,10 +158,10 @@ pub(crate) async fn gather_for_nested_query(
     if interleaved::is_needed(&inner, &backend.catalog()) {
         let rows = Box::pin(interleaved::run(backend, &inner, params, deadline)).await?.rows;
         let rows = Statement::Query(Box::new(Query::of_rows(query.columns.clone(), rows)));
-        return Ok(Some(without_remote_tables(backend, statement_fragment(prepared, rows)?)));
+        return Ok(Some(without_remote_tables(&backend.core, &backend.catalog(), statement_fragment(prepared, rows)?)));
     }
     if let Some(rows) = stages::materialize_staged_query(backend, query, prepared, params, deadline).await? {
-        return Ok(Some(without_remote_tables(backend, rows)));
+        return Ok(Some(without_remote_tables(&backend.core, &backend.catalog(), rows)));
     }
     gather_remote_rows(backend, Rc::new(inner), params, deadline).await.map(Some)
 }

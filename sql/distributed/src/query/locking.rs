@@ -96,7 +96,11 @@ pub(crate) async fn gather_and_lock_remote_rows(
     };
     let rows = lock_query_rows(backend, query, &wanted, &prepared, params, deadline).await?;
     let query = Query::of_rows(query.columns.clone(), rows);
-    Ok(gather::without_remote_tables(backend, statement_fragment(&prepared, Statement::Query(Box::new(query)))?))
+    Ok(gather::without_remote_tables(
+        &backend.core,
+        &backend.catalog(),
+        statement_fragment(&prepared, Statement::Query(Box::new(query)))?,
+    ))
 }
 
 /// Fetches the remote tables that satisfy `wanted`, for a plan that locks their rows as it reads them. Such a plan cannot

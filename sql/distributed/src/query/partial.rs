@@ -78,7 +78,11 @@ pub(crate) async fn finish_partial_aggregation(
         None => None,
     };
     let rest = rest.ok_or_else(|| SqlError::internal("partial aggregates have no query"))?;
-    Ok(gather::without_remote_tables(backend, statement_fragment(prepared, Statement::Query(Box::new(rest)))?))
+    Ok(gather::without_remote_tables(
+        &backend.core,
+        &backend.catalog(),
+        statement_fragment(prepared, Statement::Query(Box::new(rest)))?,
+    ))
 }
 
 /// Runs a query on these replica sets and merges the results.
@@ -114,7 +118,7 @@ pub(crate) async fn collect_remote_rows(
     deadline: Option<Instant>,
 ) -> Result<Vec<Vec<Datum>>, Failure> {
     pool::with_participant(backend, set, false, deadline, async |backend, participant: &mut Participant| {
-        results::queue_remote_statement(backend, participant, (text, values))?;
+        results::queue_remote_statement(&backend.catalog(), participant, (text, values))?;
         let mut rows = Vec::new();
         loop {
             let batch = deadlock::receive_batch(backend, participant, deadline).await?;

@@ -6,9 +6,11 @@ use cairn_sql_binder::TableUse;
 use cairn_sql_binder::utility::IsolationLevel;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::core::Core;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_txn::Access;
 
+use crate::participant::pool::DistributedState;
 use crate::state::RemoteStateExt;
 
 /// Returns whether a replica can serve this use of a table on the catalog shard.
@@ -18,8 +20,8 @@ pub(crate) fn can_read_replica(table: &Table, used: &TableUse) -> bool {
 
 /// Returns the shard on which a coordinator reads a global table: a participant, else its own shard, else any. A
 /// participant that joined before the replica was filled may not see its rows.
-pub(crate) fn shard_with_replica(backend: &Backend, table: &Table) -> Option<Arc<str>> {
-    let (state, own) = (backend.remote_state.get(), backend.core.own_shard().map(|(name, _)| name));
+pub(crate) fn shard_with_replica(core: &Core, state: &DistributedState, table: &Table) -> Option<Arc<str>> {
+    let own = core.own_shard().map(|(name, _)| name);
     let current = table.copies.iter().filter(|shard| {
         state.can_use_shard(shard) && !state.began_before(table.rewritten_at, std::slice::from_ref(*shard))
     });
@@ -31,7 +33,8 @@ pub(crate) fn shard_with_replica(backend: &Backend, table: &Table) -> Option<Arc
 pub(crate) fn shard_for_global_query(backend: &Backend, prepared: &Prepared) -> Option<Arc<str>> {
     let (catalog, active) = (backend.catalog(), backend.state.active_ref()?);
     let tables = prepared.tables().iter().filter_map(|used| catalog.table(used.table));
-    let shard = shard_with_replica(backend, tables.max_by_key(|table| table.rewritten_at)?)?;
+    let shard =
+        shard_with_replica(&backend.core, backend.remote_state.get(), tables.max_by_key(|table| table.rewritten_at)?)?;
     let saves_prepare = || {
         (active.isolation, active.access) == (IsolationLevel::Serializable, Access::ReadWrite)
             && !(active.txn.has_reads() || active.txn.has_writes())

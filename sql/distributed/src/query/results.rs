@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use cairn_sql_binder::remote::with_named_types;
 use cairn_sql_binder::tree::OutputColumn;
+use cairn_sql_catalog::Catalog;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Formats};
 use cairn_sql_exec::execute::statements::{Completed, ResultOptions};
@@ -71,22 +72,22 @@ impl<'a> RemoteResult<'a> {
 
 /// Queues a statement on a participant, as part of its transaction block.
 pub(crate) fn queue_remote_statement(
-    backend: &Backend,
+    catalog: &Catalog,
     participant: &mut Participant,
     statement: (&str, &[BinaryValue]),
 ) -> Result<(), SqlError> {
-    queue_remote_statement_with_mode(backend, ExecutionMode::Incremental, &mut participant.remote, statement)
+    queue_remote_statement_with_mode(catalog, ExecutionMode::Incremental, &mut participant.remote, statement)
 }
 
 /// Queues a statement and its parameters on a remote session.
 pub(crate) fn queue_remote_statement_with_mode(
-    backend: &Backend,
+    catalog: &Catalog,
     mode: ExecutionMode,
     remote: &mut RemoteSession,
     (text, values): (&str, &[BinaryValue]),
 ) -> Result<(), SqlError> {
     let mut types: Vec<TypeId> = values.iter().map(|(ty, _)| *ty).collect();
-    let text = with_named_types(text, &mut types, &backend.catalog())?;
+    let text = with_named_types(text, &mut types, catalog)?;
     remote.start(&text, &types, values.iter().map(|(_, value)| value.as_deref()), mode);
     Ok(())
 }
@@ -104,7 +105,7 @@ pub(crate) async fn run_and_forward(
 ) -> Result<(), Failure> {
     pool::with_participant(backend, set, alone.is_some(), deadline, async |backend, participant| {
         queue_remote_statement_with_mode(
-            backend,
+            &backend.catalog(),
             alone.unwrap_or(ExecutionMode::Incremental),
             &mut participant.remote,
             statement,
@@ -208,7 +209,7 @@ async fn dispatch_remote_query(
     deadline: Option<Instant>,
 ) -> Result<(), SqlError> {
     let mut participant = pool::acquire_participant(backend, set, false, deadline).await?;
-    let sent = match queue_remote_statement(backend, &mut participant, (text, values)) {
+    let sent = match queue_remote_statement(&backend.catalog(), &mut participant, (text, values)) {
         Ok(()) => backend.interruptible(deadline, participant.remote.send_pending()).await,
         Err(error) => Err(error),
     };

@@ -116,7 +116,12 @@ impl ShardStatement {
     ) -> Result<Completed, Failure> {
         let values = results::encode_values(backend, self.params.iter().copied().zip(params))?;
         let mode = alone.unwrap_or(ExecutionMode::Incremental);
-        results::queue_remote_statement_with_mode(backend, mode, &mut participant.remote, (&self.text, &values))?;
+        results::queue_remote_statement_with_mode(
+            &backend.catalog(),
+            mode,
+            &mut participant.remote,
+            (&self.text, &values),
+        )?;
         let mut answer = RemoteResult { options, ..RemoteResult::buffered(&self.columns, options.formats) };
         results::forward_remote_rows(backend, participant, &mut answer, deadline, client).await?;
         Ok(answer.finish())

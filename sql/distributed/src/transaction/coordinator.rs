@@ -62,7 +62,8 @@ async fn commit_participants(
     client: &mut impl Client,
 ) -> Result<(), SqlError> {
     let deadline = backend.statement_deadline();
-    let (only_reads, checks_reads) = (pool::is_always_read_only(backend), pool::validates_reads(backend));
+    let (only_reads, checks_reads) =
+        (pool::is_always_read_only(backend.remote_state.get(), &backend.state), pool::validates_reads(backend));
     if (only_reads || !checks_reads) && parts.iter().any(|part| !part.has_work) {
         // Commit the participants that have only read: the outcome does not depend on them.
         let mut asked: Vec<Participant> = parts.extract_if(.., |part| !part.has_work).collect();

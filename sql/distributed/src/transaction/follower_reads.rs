@@ -62,7 +62,7 @@ async fn take_snapshot(
     let (core, database) = (backend.core.clone(), backend.database.clone());
     let wanted = |backend: &Backend| -> Vec<Arc<str>> {
         if scope == Scope::Block {
-            return sets_in_use(backend).to_vec();
+            return sets_in_use(&backend.core, &backend.catalog()).to_vec();
         }
         let catalog = database.catalog();
         let tables = prepared.tables().iter().filter_map(|used| catalog.table(used.table));

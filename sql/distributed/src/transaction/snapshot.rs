@@ -20,12 +20,14 @@ use cairn_sql_binder::utility::IsolationLevel;
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::schema::{Distribution, Table};
 use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::core::Core;
 use cairn_sql_exec::execute::locality::rows_moved_error;
 use cairn_sql_exec::execute::modify;
 use cairn_sql_exec::execute::statements::is_plain_read;
 use cairn_sql_exec::failure::{Failure, serialization_failure};
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate::is_plan_current;
+use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_exec::transaction::timestamps;
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Access, Timestamp};
@@ -157,10 +159,10 @@ impl DistributedState {
 }
 
 /// Returns whether the current transaction relies on one distributed snapshot instead of validation at commit.
-fn needs_distributed_snapshot(backend: &Backend) -> bool {
-    match backend.state.active_ref().map(|active| active.isolation) {
-        _ if backend.remote_state.get().is_one_query() => false,
-        Some(IsolationLevel::Serializable) => pool::is_always_read_only(backend),
+fn needs_distributed_snapshot(state: &DistributedState, transaction: &TransactionState) -> bool {
+    match transaction.active_ref().map(|active| active.isolation) {
+        _ if state.is_one_query() => false,
+        Some(IsolationLevel::Serializable) => pool::is_always_read_only(state, transaction),
         Some(IsolationLevel::RepeatableRead) => true,
         Some(IsolationLevel::ReadCommitted | IsolationLevel::ReadUncommitted) | None => false,
     }
@@ -211,7 +213,7 @@ pub async fn begin_distributed_read(
 /// Returns whether the only statement of a transaction that needs a snapshot may leave that to its shard. If it needs
 /// several shards after all, the general path takes the snapshot.
 fn may_commit_on_one_shard(backend: &mut Backend, prepared: &Prepared) -> bool {
-    needs_distributed_snapshot(backend)
+    needs_distributed_snapshot(backend.remote_state.get(), &backend.state)
         && !backend.remote_state.get().has_snapshot
         && backend.call_depth() == 0
         && matches!(*compiled(backend, prepared), Compiled::Unchanged(_))
@@ -240,7 +242,7 @@ fn ensure_current_placement(backend: &mut Backend, prepared: &Prepared) -> Resul
     if !snapshot_predates_move(backend, prepared) {
         return Ok(());
     }
-    let (core, lasts) = (backend.core.clone(), needs_distributed_snapshot(backend));
+    let (core, lasts) = (backend.core.clone(), needs_distributed_snapshot(backend.remote_state.get(), &backend.state));
     if core.is_reader() && backend.remote_state.get().snapshot().is_some() {
         // Only the catalog shard knows the earlier placements.
         return Err(Failure::Move);
@@ -255,7 +257,8 @@ fn ensure_current_placement(backend: &mut Backend, prepared: &Prepared) -> Resul
 /// its own snapshot, only the existing ones count.
 fn snapshot_predates_move(backend: &Backend, prepared: &Prepared) -> bool {
     let (Some(active), state) = (backend.state.active_ref(), backend.remote_state.get()) else { return false };
-    let is_per_shard = active.isolation == IsolationLevel::Serializable && !needs_distributed_snapshot(backend)
+    let is_per_shard = active.isolation == IsolationLevel::Serializable
+        && !needs_distributed_snapshot(backend.remote_state.get(), &backend.state)
         || matches!(state.snapshot_mode, SnapshotMode::SingleShard(_));
     let is_old = |table: &Table| match state.snapshot() {
         Some(snapshot) => snapshot.predates_rewrite_of(table),
@@ -277,7 +280,7 @@ pub async fn open_distributed_snapshot(backend: &mut Backend, deadline: Option<I
         state.use_shard(CATALOG_SHARD)?;
         keep_local_snapshot(backend)?;
         backend.remote_state.get_mut().snapshot_mode = SnapshotMode::Ordinary;
-    } else if !state.has_snapshot && needs_distributed_snapshot(backend) {
+    } else if !state.has_snapshot && needs_distributed_snapshot(backend.remote_state.get(), &backend.state) {
         Box::pin(take_block_snapshot(backend, deadline)).await?;
     }
     Ok(())
@@ -305,35 +308,38 @@ async fn take_block_snapshot(backend: &mut Backend, deadline: Option<Instant>) -
             Rc::new(DistributedSnapshot::new(&core, &backend.database, time))
         }
     };
-    snapshot.has_reader.set(snapshot.has_reader.get() || pool::is_always_read_only(backend));
+    snapshot
+        .has_reader
+        .set(snapshot.has_reader.get() || pool::is_always_read_only(backend.remote_state.get(), &backend.state));
     register_snapshot(backend, snapshot);
     // Without remote tables the local snapshot may advance as on a single server.
-    if sets_in_use(backend).is_empty() { Ok(()) } else { keep_local_snapshot(backend) }
+    if sets_in_use(&backend.core, &backend.catalog()).is_empty() { Ok(()) } else { keep_local_snapshot(backend) }
 }
 
 /// Chooses a time for all replica sets that store tables at that time.
 async fn choose_block_time(backend: &Backend) -> Result<SnapshotTime, SqlError> {
     let (core, database) = (&backend.core, backend.database.oid);
-    let gate = pool::is_always_read_only(backend).then_some(&core.remote_state.get().rebalancer.gate);
+    let gate = pool::is_always_read_only(backend.remote_state.get(), &backend.state)
+        .then_some(&core.remote_state.get().rebalancer.gate);
     loop {
         if let Some(gate) = gate {
             gate.until_open(database).await;
         }
-        let sets = sets_in_use(backend);
+        let sets = sets_in_use(&backend.core, &backend.catalog());
         let time = SnapshotTime::choose(core, &sets, Scope::Block).await?;
         // The rebalancer may have added a replica set during the round.
-        if sets == sets_in_use(backend) && gate.is_none_or(|gate| gate.is_open(database)) {
+        if sets == sets_in_use(&backend.core, &backend.catalog()) && gate.is_none_or(|gate| gate.is_open(database)) {
             return Ok(time);
         }
     }
 }
 
 /// Returns the replica sets that store tables of this database.
-pub(super) fn sets_in_use(backend: &Backend) -> Rc<[Arc<str>]> {
-    let (catalog, mut known) = (backend.catalog(), backend.core.remote_state.get().sets_in_use.borrow_mut());
-    if !std::ptr::eq(known.catalog.as_ptr(), Arc::as_ptr(&catalog)) {
+pub(super) fn sets_in_use(core: &Core, catalog: &Arc<Catalog>) -> Rc<[Arc<str>]> {
+    let mut known = core.remote_state.get().sets_in_use.borrow_mut();
+    if !std::ptr::eq(known.catalog.as_ptr(), Arc::as_ptr(catalog)) {
         let sets: BTreeSet<&Arc<str>> = catalog.tables().flat_map(|table| &table.clusters).collect();
-        *known = SetsInUse { catalog: Arc::downgrade(&catalog), sets: sets.into_iter().cloned().collect() };
+        *known = SetsInUse { catalog: Arc::downgrade(catalog), sets: sets.into_iter().cloned().collect() };
     }
     known.sets.clone()
 }

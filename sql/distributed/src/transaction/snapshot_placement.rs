@@ -247,7 +247,9 @@ pub(crate) async fn wait_for_snapshot_readers(
 pub(crate) fn placement_at_snapshot(backend: &Backend) -> Option<Rc<Placement>> {
     let state = backend.remote_state.get();
     let snapshot = state.snapshot().or(state.imported_snapshot.as_ref())?;
-    if !pool::is_always_read_only(backend) || snapshot.database.oid != backend.database.oid || backend.core.is_reader()
+    if !pool::is_always_read_only(backend.remote_state.get(), &backend.state)
+        || snapshot.database.oid != backend.database.oid
+        || backend.core.is_reader()
     {
         return None;
     }

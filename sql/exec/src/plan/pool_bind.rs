@@ -78,7 +78,8 @@ pub async fn bind_on_pool(
         Ok::<_, SqlError>((bound, plan))
     };
     let deadline: Option<Instant> = backend.statement_deadline();
-    let (bound, plan) =
-        offload::run_on_pool(backend, deadline, work).await?.map_err(|error| prepare::bind_error(backend, error))?;
+    let (bound, plan) = offload::run_on_pool(backend, deadline, work)
+        .await?
+        .map_err(|error| prepare::bind_error(&backend.state, error))?;
     Ok(Rc::new(Prepared::planned(statement.text().into(), bound, plan, version).bound_under(&backend.settings)))
 }

@@ -24,6 +24,7 @@ use crate::plan::revalidate::params_of;
 use crate::plan::variants;
 use crate::time_travel::StatementHistory;
 use crate::transaction::handover::Mobility;
+use crate::transaction::state::TransactionState;
 use crate::transaction::{in_doubt, temp_objects};
 
 /// A statement of a simple query, with the values of its parameterized literals.
@@ -190,14 +191,15 @@ fn bind_with_params(
     let bound = backend.with_fold_context(|context| {
         Binder::new(&catalog, &settings, context, params).with_history(&history, statement).bind(statement)
     });
-    let bound = bound.map_err(|error| bind_error(backend, in_doubt::retry_if_ddl_in_doubt(&backend.core, error)))?;
+    let bound =
+        bound.map_err(|error| bind_error(&backend.state, in_doubt::retry_if_ddl_in_doubt(&backend.core, error)))?;
     let prepared = Prepared::new(text.into(), Some(bound), binding_version(backend, &catalog));
     Ok(history.restrict(prepared).bound_under(&backend.settings))
 }
 
 /// Returns the error to report for a statement that does not bind. PostgreSQL resolves no names in a failed block.
-pub(super) fn bind_error(backend: &Backend, error: SqlError) -> SqlError {
-    if backend.is_failed() { crate::transaction::state::in_failed_transaction_error() } else { error }
+pub(super) fn bind_error(transaction: &TransactionState, error: SqlError) -> SqlError {
+    if transaction.is_failed() { crate::transaction::state::in_failed_transaction_error() } else { error }
 }
 
 /// Binds one statement of a simple query, which has no parameters.
@@ -208,7 +210,8 @@ pub fn bind_simple(backend: &mut Backend, statement: &ParsedStatement) -> Result
     let bound = backend.with_fold_context(|context| {
         Binder::new(&catalog, &settings, context, Vec::new()).closed().with_history(&history, statement).bind(statement)
     });
-    let bound = bound.map_err(|error| bind_error(backend, in_doubt::retry_if_ddl_in_doubt(&backend.core, error)))?;
+    let bound =
+        bound.map_err(|error| bind_error(&backend.state, in_doubt::retry_if_ddl_in_doubt(&backend.core, error)))?;
     Ok(Rc::new(Prepared::new(statement.text().into(), Some(bound), binding_version(backend, &catalog))))
 }
 

@@ -8,7 +8,7 @@ use std::time::Instant;
 use cairn_base::{SpaceId, Timestamp};
 use cairn_sql_binder::ddl::Ddl;
 use cairn_sql_binder::tree::Statement;
-use cairn_sql_catalog::prepared;
+use cairn_sql_catalog::{Catalog, prepared};
 use cairn_sql_types::SqlError;
 use cairn_sql_types::large::offloaded;
 use tokio::sync::Notify;
@@ -90,7 +90,7 @@ pub fn skips_object_while_ddl_in_doubt(backend: &Backend, prepared: &Prepared) -
 pub fn tables_have_in_doubt_ddl(backend: &Backend, prepared: &Prepared) -> bool {
     has_in_doubt_transactions(backend)
         && has_in_doubt_ddl(&backend.core)
-        && tables_have_in_doubt_writes(backend, prepared)
+        && tables_have_in_doubt_writes(&backend.core, &backend.catalog(), prepared)
 }
 
 /// Waits until no DDL is in doubt.
@@ -115,7 +115,7 @@ pub async fn wait_for_in_doubt_writes(
     let mut waited = false;
     loop {
         let change = in_doubt.change.notified();
-        if in_doubt.is_empty() || !tables_have_in_doubt_writes(backend, prepared) {
+        if in_doubt.is_empty() || !tables_have_in_doubt_writes(&backend.core, &backend.catalog(), prepared) {
             return Ok(waited);
         }
         backend.interruptible(deadline, change).await?;
@@ -143,12 +143,11 @@ pub(crate) fn check_snapshot_covers_resolved_commits(backend: &Backend, prepared
     }
 }
 
-fn tables_have_in_doubt_writes(backend: &Backend, prepared: &Prepared) -> bool {
-    let catalog = backend.catalog();
-    let in_doubt = backend.core.in_doubt.transactions.borrow();
+fn tables_have_in_doubt_writes(core: &Core, catalog: &Catalog, prepared: &Prepared) -> bool {
+    let in_doubt = core.in_doubt.transactions.borrow();
     let tables = prepared.tables().iter().filter_map(|used| catalog.table(used.table));
     let spaces = tables.flat_map(|table| std::iter::once(table).chain(catalog.descendants(table))).map(|own| own.space);
-    backend.core.with_shard(|shard| {
+    core.with_shard(|shard| {
         spaces.into_iter().any(|space| in_doubt.iter().any(|one| shard.may_write(&prepared::place(*one), space)))
     })
 }

@@ -120,7 +120,7 @@ pub fn try_lock_statement_tables(backend: &mut Backend, prepared: &Prepared) -> 
         return table_locks::lock_statement(backend, prepared).map(|()| None);
     }
     if backend.repeats_failures() {
-        return on_reader::lock_tables(backend, prepared).map(|()| None);
+        return on_reader::lock_tables(&backend.core, &backend.connection, prepared).map(|()| None);
     }
     fence::check(backend, prepared)?;
     let (core, objects) = (backend.core.clone(), backend.database.catalog_spaces.objects);

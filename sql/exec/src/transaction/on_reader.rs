@@ -92,8 +92,8 @@ fn lock_keys(prepared: &Prepared) -> impl Iterator<Item = TableLockKey> {
 }
 
 /// Takes shared locks on the tables of a statement, or asks for a retry on the primary core.
-pub(crate) fn lock_tables(backend: &Backend, prepared: &Prepared) -> Result<(), SqlError> {
-    match shared_transaction(&backend.connection).zip(valid_guard(&backend.core)) {
+pub(crate) fn lock_tables(core: &Core, connection: &ConnectionScope, prepared: &Prepared) -> Result<(), SqlError> {
+    match shared_transaction(connection).zip(valid_guard(core)) {
         Some((shared, guard)) if shared.lock_tables(guard, lock_keys(prepared)) => Ok(()),
         _ => Err(retry_on_primary_error()),
     }

@@ -209,6 +209,13 @@ impl TransactionState {
         matches!(self, TransactionState::Block(_) | TransactionState::Failed(_))
     }
 
+    /// Returns whether the transaction block has failed.
+    #[doc(hidden)]
+    #[inline]
+    pub fn is_failed(&self) -> bool {
+        matches!(self, TransactionState::Failed(_))
+    }
+
     /// Takes the transaction out, leaving Idle.
     #[inline]
     pub fn take(&mut self) -> Option<ActiveTransaction> {

@@ -94,6 +94,15 @@ pub fn parse_statements(text: &str) -> Result<Vec<Located>, SqlError> {
     }
 }
 
+/// Returns the mode of a LOCK TABLE statement, such as `row share`. The syntax tree, which is a stable API, has only
+/// the mode's class.
+#[doc(hidden)]
+pub fn parse_lock_mode(text: &str) -> Result<String, SqlError> {
+    let mut parser = Parser::new(text)?;
+    while parser.eat(';') {}
+    statement::lock_table(&mut parser).map(|(_, keywords)| keywords.join(" "))
+}
+
 /// Parses a text that consists of one expression, such as a stored default or check constraint.
 pub fn parse_expression(text: &str) -> Result<Expr, SqlError> {
     let mut parser = Parser::new(text)?;

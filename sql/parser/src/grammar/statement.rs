@@ -49,12 +49,12 @@ const CHANGE: Privileges = Privileges::UPDATE.and(Privileges::DELETE).and(Privil
 const TABLE_LOCKS: &[(&[&str], TableLock, Privileges)] = &[
     (&["access", "share"], TableLock::Shared, Privileges::SELECT),
     (&["access", "exclusive"], TableLock::Exclusive, CHANGE),
-    (&["row", "share"], TableLock::RowShare, CHANGE),
-    (&["row", "exclusive"], TableLock::RowExclusive, CHANGE.and(Privileges::INSERT)),
+    (&["row", "share"], TableLock::Shared, CHANGE),
+    (&["row", "exclusive"], TableLock::Shared, CHANGE.and(Privileges::INSERT)),
     (&["share", "update", "exclusive"], TableLock::OneAtATime, CHANGE),
-    (&["share", "row", "exclusive"], TableLock::ShareRowExclusive, CHANGE),
-    (&["share"], TableLock::Share, CHANGE),
-    (&["exclusive"], TableLock::ExclusiveExceptReads, CHANGE),
+    (&["share", "row", "exclusive"], TableLock::Exclusive, CHANGE),
+    (&["share"], TableLock::Exclusive, CHANGE),
+    (&["exclusive"], TableLock::Exclusive, CHANGE),
 ];
 
 pub(super) fn statement(p: &mut Parser<'_>) -> Parsed<Statement> {
@@ -152,7 +152,7 @@ fn utility_statement(p: &mut Parser<'_>, word: &str) -> Parsed<Utility> {
         }
         "audit" if p.word_ahead(1) == Some("policy") => super::role::audit_policy(p),
         "backup" => backup(p),
-        "lock" => lock_table(p),
+        "lock" => lock_table(p).map(|(statement, _)| statement),
         "declare" => declare(p),
         "fetch" | "move" => fetch(p),
         "close" => close(p),
@@ -235,21 +235,22 @@ fn vacuum(p: &mut Parser<'_>) -> Parsed<Utility> {
     Ok(Utility::Vacuum { tables, vacuum })
 }
 
-/// `LOCK [TABLE] tables [IN mode MODE] [NOWAIT]`
-fn lock_table(p: &mut Parser<'_>) -> Parsed<Utility> {
+/// `LOCK [TABLE] tables [IN mode MODE] [NOWAIT]`. Also returns the keywords of the mode.
+pub(super) fn lock_table(p: &mut Parser<'_>) -> Parsed<(Utility, &'static [&'static str])> {
     p.skip(1);
     p.eat_word("table");
     let tables = p.list(super::partition::relation_name)?;
+    let mut keywords: &[&str] = &["access", "exclusive"];
     let (mut mode, mut wanted) = (TableLock::Exclusive, CHANGE);
     if p.eat_word("in") {
         let modes = TABLE_LOCKS.iter().find(|(words, ..)| p.are_words(words));
         let Some((words, found, privileges)) = modes else { return Err(p.unexpected()) };
         p.skip(words.len());
-        (mode, wanted) = (*found, *privileges);
+        (keywords, mode, wanted) = (*words, *found, *privileges);
         p.expect_word("mode")?;
     }
     let nowait = p.eat_word("nowait");
-    Ok(Utility::LockTable { tables, mode, wanted, nowait })
+    Ok((Utility::LockTable { tables, mode, wanted, nowait }, keywords))
 }
 
 fn ddl(ddl: Ddl) -> Statement {

@@ -16,7 +16,7 @@ use cairn_sql_types::Datum;
 use crate::local::objects;
 use crate::local::statements::{AUTOCOMMITS_BEFORE_MOVE, is_autocommit, may_run, utility_of};
 use crate::long_messages::LONG_BYTES;
-use crate::state::SessionStateExt;
+use crate::state::{NamedObjects, SessionStateExt};
 
 /// The most transactions that a session runs on the catalog shard between two unsuccessful departures.
 const BACKOFF_MAX: u32 = 64;
@@ -48,10 +48,6 @@ impl DeparturePolicy {
     }
 }
 
-fn policy(backend: &mut Backend) -> &mut DeparturePolicy {
-    &mut backend.session_state.get_mut().movement.policy
-}
-
 /// Returns whether the session must move before a client's statement, and if so records the destination.
 pub(crate) fn should_leave(
     backend: &mut Backend,
@@ -59,7 +55,10 @@ pub(crate) fn should_leave(
     params: &[Datum],
     options: ResultOptions<'_>,
 ) -> bool {
-    let (is_first, is_autocommit) = (record_statement(backend, prepared), is_autocommit(&backend.state, options));
+    let (is_first, is_autocommit) = (
+        record_statement(backend.session_state.get_mut(), &backend.state, prepared),
+        is_autocommit(&backend.state, options),
+    );
     let is_delegate = backend.session_state.get().movement.is_delegate;
     let is_control = matches!(
         utility_of(prepared),
@@ -71,7 +70,7 @@ pub(crate) fn should_leave(
         && may_run(backend, prepared)
         && (is_delegate || is_for_shards(backend, prepared, params, is_autocommit));
     let is_forced = is_first && backend.settings.decoded().handover_position > 0;
-    let policy = policy(backend);
+    let policy = &mut backend.session_state.get_mut().movement.policy;
     policy.autocommits = if is_eligible && is_autocommit { policy.autocommits.saturating_add(1) } else { 0 };
     if !is_forced {
         if !is_eligible || is_autocommit && !is_delegate && policy.autocommits < AUTOCOMMITS_BEFORE_MOVE {
@@ -102,10 +101,10 @@ pub(super) fn should_return(backend: &Backend) -> bool {
 }
 
 /// Returns whether the statement is the first that does any work in its transaction.
-fn record_statement(backend: &mut Backend, prepared: &Prepared) -> bool {
+fn record_statement(objects: &mut NamedObjects, transaction: &TransactionState, prepared: &Prepared) -> bool {
     let (is_idle, is_block) =
-        (matches!(backend.state, TransactionState::Idle), matches!(backend.state, TransactionState::Block(_)));
-    let policy = policy(backend);
+        (matches!(transaction, TransactionState::Idle), matches!(transaction, TransactionState::Block(_)));
+    let policy = &mut objects.movement.policy;
     let is_empty_block = is_block && policy.is_block_empty;
     policy.is_block_empty = match prepared.statement() {
         Some(Statement::Utility(utility)) => match **utility {
@@ -122,7 +121,7 @@ fn record_statement(backend: &mut Backend, prepared: &Prepared) -> bool {
 /// one per-core shard, that becomes the policy's `last_shard`.
 fn is_for_shards(backend: &mut Backend, prepared: &Prepared, params: &[Datum], is_autocommit: bool) -> bool {
     if let Some(shard) = shard_of(backend, prepared, params).filter(|shard| backend.core.services.has_shard(shard)) {
-        policy(backend).last_shard = Some(shard.clone());
+        backend.session_state.get_mut().movement.policy.last_shard = Some(shard.clone());
         return true;
     }
     let runs_others =
@@ -136,7 +135,7 @@ fn is_for_shards(backend: &mut Backend, prepared: &Prepared, params: &[Datum], i
 /// Keeps the session on the catalog shard until the caller restores its mobility.
 pub(crate) fn pin(backend: &mut Backend) {
     if backend.mobility == Mobility::OnCatalogShard {
-        let policy = policy(backend);
+        let policy = &mut backend.session_state.get_mut().movement.policy;
         (policy.is_block_empty, policy.is_handed_over) = (false, false);
         backend.mobility = Mobility::Fixed;
     }
@@ -145,7 +144,7 @@ pub(crate) fn pin(backend: &mut Backend) {
 /// Pins the session for the rest of a Query message unless that has only begun a block. The next core would parse the
 /// message again, and other statements can change the settings that parsing depends on.
 pub(crate) fn pin_after_work(backend: &mut Backend) {
-    if !policy(backend).is_block_empty {
+    if !backend.session_state.get_mut().movement.policy.is_block_empty {
         pin(backend);
     }
 }

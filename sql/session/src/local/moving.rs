@@ -14,6 +14,7 @@ use cairn_sql_exec::client::Client;
 use cairn_sql_exec::core::replica_sets::PeerConnection;
 use cairn_sql_exec::transaction::handover::{BackendImage, Mobility};
 use cairn_sql_exec::transaction::moving::SessionVariables;
+use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_exec::transaction::table_locks::{self, MovingLocks};
 use cairn_sql_exec::transaction::{control, on_reader};
 use cairn_sql_types::SqlError;
@@ -27,7 +28,7 @@ use crate::local::objects::{self, ObjectImages};
 use crate::local::statements::Progress;
 use crate::local::{Movement, reader_policy};
 use crate::session::Session;
-use crate::state::SessionStateExt;
+use crate::state::{NamedObjects, SessionStateExt};
 
 /// The buffer size of the pipe to a participant that was handed over, in each direction.
 pub const PIPE_BYTES: usize = 256 << 10;
@@ -181,7 +182,9 @@ impl Session {
     /// Prepares a session on a coordinator for its next message. Returns `false` while the cached catalog is revoked.
     #[inline]
     pub fn can_stay_on_coordinator(&self) -> bool {
-        self.is_on_coordinator() && (self.backend.core.refresh_catalog() || has_move_error(&self.backend))
+        self.is_on_coordinator()
+            && (self.backend.core.refresh_catalog()
+                || has_move_error(self.backend.session_state.get(), &self.backend.state))
     }
 
     /// Packs the session for the destination of its move request, or else for the catalog shard. The caller must then
@@ -266,7 +269,7 @@ impl Session {
 
     /// Returns the error of [`Self::defer_move_error`], unless it has been reported or the block has recovered.
     pub fn take_move_error(&mut self) -> Option<SqlError> {
-        take_move_error(&mut self.backend)
+        take_move_error(self.backend.session_state.get_mut(), &self.backend.state)
     }
 
     /// Forgets the interrupted message, which has failed.
@@ -276,17 +279,17 @@ impl Session {
     }
 }
 
-pub(super) fn has_move_error(backend: &Backend) -> bool {
-    backend.is_failed() && backend.session_state.get().movement.error.is_some()
+pub(super) fn has_move_error(objects: &NamedObjects, transaction: &TransactionState) -> bool {
+    transaction.is_failed() && objects.movement.error.is_some()
 }
 
-fn take_move_error(backend: &mut Backend) -> Option<SqlError> {
-    backend.session_state.get_mut().movement.error.take().filter(|_| backend.is_failed())
+fn take_move_error(objects: &mut NamedObjects, transaction: &TransactionState) -> Option<SqlError> {
+    objects.movement.error.take().filter(|_| transaction.is_failed())
 }
 
 /// Ends a block that the client wants to commit, if it has not been told that the block has failed.
 pub(crate) fn check_commit(backend: &mut Backend, client: &mut impl Client) -> Result<(), SqlError> {
-    let Some(error) = take_move_error(backend) else { return Ok(()) };
+    let Some(error) = take_move_error(backend.session_state.get_mut(), &backend.state) else { return Ok(()) };
     control::abort_transaction(backend, client);
     Err(error)
 }

@@ -26,7 +26,7 @@ use crate::core::Core;
 use crate::local::MovingSession;
 use crate::local::statements::{is_autocommit, utility_of};
 use crate::session::Session;
-use crate::state::SessionStateExt;
+use crate::state::{NamedObjects, SessionStateExt};
 use crate::{dispatch, protocol};
 
 /// Runs copies of sessions on the engines of the primary core.
@@ -94,7 +94,7 @@ pub(super) fn open_copy(core: &Core, original: &BackendImage) -> Result<Session,
 impl Session {
     /// Returns whether this is a copy on a coordinator or a reader core.
     pub fn is_copy(&self) -> bool {
-        self.is_on_coordinator() || number(&self.backend).is_some()
+        self.is_on_coordinator() || number(&self.backend.core, self.backend.session_state.get()).is_some()
     }
 
     /// Returns whether a copy on a reader core must return before it sends a response or starts a statement.
@@ -121,8 +121,8 @@ impl Session {
 
 /// Returns the number of the reader core on which a session's copy runs.
 #[inline]
-pub(crate) fn number(backend: &Backend) -> Option<usize> {
-    if backend.core.is_reader() { backend.session_state.get().movement.reader_core } else { None }
+pub(crate) fn number(core: &cairn_sql_exec::core::Core, objects: &NamedObjects) -> Option<usize> {
+    if core.is_reader() { objects.movement.reader_core } else { None }
 }
 
 /// How a reader core treats a statement.

@@ -17,6 +17,7 @@ use cairn_sql_exec::execute::statements::{Completed, ResultOptions, send_deferre
 use cairn_sql_exec::failure::{Failure, serialization_failure};
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate::{self, is_plan_current};
+use cairn_sql_exec::settings::Settings;
 use cairn_sql_exec::transaction::handover::is_move_request;
 use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_exec::transaction::{control, savepoint, table_locks};
@@ -25,7 +26,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::local::moving::has_move_error;
 use crate::local::{Movement, reader};
-use crate::state::SessionStateExt;
+use crate::state::{NamedObjects, SessionStateExt};
 use crate::{dispatch, portal};
 
 /// A connection follows its autocommit statements to another core after this many in a row.
@@ -98,7 +99,7 @@ pub(crate) async fn run(
     options: ResultOptions<'_>,
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
-    if let Some(number) = reader::number(backend) {
+    if let Some(number) = reader::number(&backend.core, backend.session_state.get()) {
         return reader::run(backend, number, prepared, params, options, client);
     }
     admit(backend, prepared, params, options)?;
@@ -137,7 +138,7 @@ fn admit(
     params: &[Datum],
     options: ResultOptions<'_>,
 ) -> Result<(), Failure> {
-    if has_move_error(backend)
+    if has_move_error(backend.session_state.get(), &backend.state)
         && matches!(utility_of(prepared), Some(Utility::Commit { .. } | Utility::Rollback { .. }))
     {
         return Ok(());
@@ -149,7 +150,9 @@ fn admit(
         movement(backend).progress.statements = 0;
     }
     let is_refused = match utility_of(prepared) {
-        None | Some(Utility::Commit { .. } | Utility::Rollback { .. }) => is_handover_forced(backend),
+        None | Some(Utility::Commit { .. } | Utility::Rollback { .. }) => {
+            is_handover_forced(&backend.settings, backend.session_state.get())
+        }
         Some(_) => prepared.non_transactional_command().is_some() && !options.alone,
     };
     if is_refused || movement(backend).history.failed_text.take_if(|text| *text == prepared.text).is_some() {
@@ -172,7 +175,7 @@ fn admit(
         movement(backend).history.forwarded = Some((shard.clone(), count));
         return Ok(());
     }
-    Err(follow(backend, shard))
+    Err(follow(backend.session_state.get_mut(), shard))
 }
 
 /// Admits a statement that runs within an attempt, and returns it as bound to the current catalog.
@@ -188,7 +191,7 @@ pub(crate) async fn admit_nested(
         return Err(Failure::Move);
     }
     match sibling_with_rows(backend, &prepared, params) {
-        Some(shard) => Err(follow(backend, shard)),
+        Some(shard) => Err(follow(backend.session_state.get_mut(), shard)),
         None => Ok(prepared),
     }
 }
@@ -212,16 +215,15 @@ fn sibling_with_rows<'p>(backend: &Backend, prepared: &'p Prepared, params: &[Da
     (backend.core.own_shard()?.0 != *shard && backend.core.services.has_shard(shard)).then_some(shard)
 }
 
-fn follow(backend: &mut Backend, shard: &Arc<str>) -> Failure {
-    let movement = movement(backend);
+fn follow(objects: &mut NamedObjects, shard: &Arc<str>) -> Failure {
+    let movement = &mut objects.movement;
     (movement.destination, movement.progress.has_followed) = (Some(shard.clone()), true);
     Failure::Move
 }
 
 /// Returns whether a test has asked for a hand-over before the next statement.
-fn is_handover_forced(backend: &Backend) -> bool {
-    backend.settings.decoded().handover_position.checked_sub(1)
-        == Some(backend.session_state.get().movement.progress.statements)
+fn is_handover_forced(settings: &Settings, objects: &NamedObjects) -> bool {
+    settings.decoded().handover_position.checked_sub(1) == Some(objects.movement.progress.statements)
 }
 
 /// Runs a savepoint command, which needs a transaction block.
@@ -262,7 +264,9 @@ async fn roll_back_attempt(backend: &mut Backend) -> Result<(), SqlError> {
 
 /// Commits the implicit transaction, or fails with a move request.
 pub(crate) async fn commit_implicit(backend: &mut Backend, client: &mut impl Client) -> Result<(), Failure> {
-    if is_handover_forced(backend) && !movement(backend).progress.ends_transaction {
+    if is_handover_forced(&backend.settings, backend.session_state.get())
+        && !movement(backend).progress.ends_transaction
+    {
         return Err(Failure::Move);
     }
     let done = control::commit_transaction(backend, client).await;

@@ -135,8 +135,6 @@ fn bind_explained(binder: &mut Binder<'_>, statement: &ast::Statement) -> Result
 
 /// Returns the tables of LOCK TABLE: those named, and those that the named views read.
 fn tables_to_lock(binder: &mut Binder<'_>, names: &[ObjectName], mode: TableLock) -> Result<Vec<Arc<Table>>, SqlError> {
-    let admits_writes =
-        matches!(mode, TableLock::Shared | TableLock::RowShare | TableLock::RowExclusive | TableLock::OneAtATime);
     let mut tables = Vec::new();
     for name in names {
         let relation = resolve_relation(binder, name).map_err(cairn_sql_parser::position::strip)?.clone();
@@ -146,7 +144,8 @@ fn tables_to_lock(binder: &mut Binder<'_>, names: &[ObjectName], mode: TableLock
                 collect_base_tables(binder, &relation, &mut Vec::new(), &mut named);
                 for table in named {
                     // A statement that reaches a partition through an ancestor locks only that ancestor.
-                    let above: Vec<_> = binder.catalog.ancestors(&table).filter(|_| !admits_writes).collect();
+                    let above: Vec<_> =
+                        binder.catalog.ancestors(&table).filter(|_| mode == TableLock::Exclusive).collect();
                     let below = if name.only { Vec::new() } else { binder.catalog.descendants(&table) };
                     tables.extend(above.into_iter().rev().chain([&table]).chain(below).cloned());
                 }

@@ -126,7 +126,7 @@ impl Execution<'_> {
     async fn collect(&self, backend: &mut Backend, cluster: Cluster, recorder: Recorder) -> Result<Outcome, Failure> {
         let mut local = statement_fragment(self.prepared, Statement::Query(Box::new(self.query.clone())))?;
         local.measured.clone_from(&self.prepared.measured);
-        let (local, quota) = (without_remote_tables(backend, local), backend.memory_quota());
+        let (local, quota) = (without_remote_tables(&backend.core, &backend.catalog(), local), backend.memory_quota());
         let start = |analytics: &Analytics, input: Input| {
             analytics.run_distributed(self.query.clone(), cluster, recorder, input, quota)
         };

@@ -60,7 +60,13 @@ pub(crate) async fn fetch_or_distribute(
         let fetched = inline_remote_tables(backend, &mut statement, |_| true, params, deadline).await;
         let is_large = std::mem::take(&mut backend.remote_state.get_mut().fetch_budget).is_exceeded();
         match fetched {
-            Ok(()) => return Ok(Some(without_remote_tables(backend, statement_fragment(prepared, statement)?))),
+            Ok(()) => {
+                return Ok(Some(without_remote_tables(
+                    &backend.core,
+                    &backend.catalog(),
+                    statement_fragment(prepared, statement)?,
+                )));
+            }
             Err(Failure::Sql(error)) if is_large && error.state() == SqlState::PROGRAM_LIMIT_EXCEEDED => {}
             Err(failure) => return Err(failure),
         }
@@ -69,7 +75,7 @@ pub(crate) async fn fetch_or_distribute(
         return Ok(None);
     };
     let rest = Statement::Query(Box::new(result::query_over(rows, &query.columns)));
-    Ok(Some(without_remote_tables(backend, statement_fragment(prepared, rest)?)))
+    Ok(Some(without_remote_tables(&backend.core, &backend.catalog(), statement_fragment(prepared, rest)?)))
 }
 
 /// Returns whether workers could do more for a query than scan one table.
