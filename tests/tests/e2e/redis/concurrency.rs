@@ -81,6 +81,49 @@ fn a_failed_statement_affects_only_its_own_command() {
 }
 
 #[test]
+fn clients_that_share_transactions_read_their_own_writes() {
+    let (_server, port) = start(&[]);
+    connect(port).run("set a 0; select 1; set a 1");
+    std::thread::scope(|scope| {
+        for client in 0..8 {
+            scope.spawn(move || {
+                let (mut redis, database, key) = (connect(port), client % 2, client / 2);
+                redis.run(&format!("select {database}"));
+                for round in 1..=30 {
+                    let written = pipeline(&mut redis, &format!("incr n{key}; rpush l{key} {client}:{round}"));
+                    assert_eq!(written, format!("{round}; {round}"));
+                    let read = pipeline(&mut redis, &format!("mget a n{key} none a; lrange l{key} -1 -1"));
+                    assert_eq!(read, format!("[{database} {round} (nil) {database}]; [{client}:{round}]"));
+                }
+            });
+        }
+    });
+}
+
+#[test]
+fn a_violation_in_the_middle_of_a_batch_writes_nothing() {
+    let (server, port) = start(&[]);
+    let mut redis = connect(port);
+    redis.run("set a 0");
+    assert_eq!(redis.run("mset a 1 b 2 c 3; mset a 4 b 5 c 6"), "OK; OK");
+    server.connect().ok("alter table redis.keys add check (value <> 'bad')");
+    assert!(redis.run("mset a 7 b 8 c bad d 9").contains("23514"));
+    assert_eq!(redis.run("mget a b c d"), "[4 5 6 (nil)]");
+}
+
+#[test]
+fn an_idle_client_is_disconnected_when_its_session_ends() {
+    let (server, port) = start(&[]);
+    let (mut redis, mut admin) = (connect(port), server.connect());
+    redis.run("set a 1");
+    admin.ok("create user app in role redis_user");
+    assert_eq!(redis.run("auth app x; get a; ping"), "OK; 1; PONG");
+    let terminate = "select state, pg_terminate_backend(pid) from pg_stat_activity where usename = 'app'";
+    assert_eq!(admin.ok(terminate).text(), "idle,t");
+    assert_eq!(redis.read().expect_err("no reply").kind(), std::io::ErrorKind::UnexpectedEof);
+}
+
+#[test]
 fn flushdb_does_not_wait_for_sql_readers() {
     let (server, port) = start(&[]);
     let (mut redis, mut reader) = (connect(port), server.connect());
