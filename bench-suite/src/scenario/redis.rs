@@ -1,8 +1,10 @@
 //! `measure-redis`: the CPU time and memory of Cairn and of Redis with `appendfsync always`, under `redis-benchmark`.
 
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 
@@ -10,8 +12,9 @@ use crate::error::{BenchError, output};
 use crate::process::{resident_memory_bytes, thread_cpu, thread_cpu_since};
 use crate::server::{Launch, Persistence, Redis, SqlServer, free_address};
 
-const TESTS: &str = "ping_mbulk set get incr lpush rpush lpop rpop sadd hset spop zadd zpopmin mset";
-const RANGES: [u32; 2] = [100, 600];
+const TESTS: &str = "ping_inline ping_mbulk set get incr lpush rpush lpop rpop sadd hset spop zadd zpopmin mset";
+const RANGES: [u32; 4] = [100, 300, 500, 600];
+const UNLINKED_COPIES: usize = 9;
 /// Each command adds one key or member.
 const SHAPES: [(&str, &str); 5] = [
     ("string", "set key:__rand_int__ __rand_int__:__rand_int__"),
@@ -47,6 +50,23 @@ impl Target {
         let before = thread_cpu(self.process);
         self.run("redis-benchmark", &format!("-q -n {requests} {arguments}"))?;
         Ok(thread_cpu_since(self.process, &before).iter().sum::<Duration>().as_secs_f64() * 1e6 / f64::from(requests))
+    }
+
+    /// Returns the median latency of `UNLINK` on copies of a key, in microseconds. Both servers free the members later.
+    fn unlink_latency(&self, key: &str) -> std::io::Result<f64> {
+        let mut stream = BufReader::new(TcpStream::connect(&self.address)?);
+        let mut time = |command: String| -> std::io::Result<Duration> {
+            let (started, mut reply) = (Instant::now(), String::new());
+            stream.get_mut().write_all(command.as_bytes())?;
+            stream.read_line(&mut reply)?;
+            if reply == ":1\r\n" { Ok(started.elapsed()) } else { Err(std::io::Error::other(reply)) }
+        };
+        (0..UNLINKED_COPIES).try_for_each(|copy| time(format!("copy {key} copy:{copy}\r\n")).map(drop))?;
+        std::thread::sleep(Duration::from_secs(1));
+        let times = (0..UNLINKED_COPIES).map(|copy| time(format!("unlink copy:{copy}\r\n")));
+        let mut times = times.collect::<std::io::Result<Vec<_>>>()?;
+        times.sort_unstable();
+        Ok(times[UNLINKED_COPIES / 2].as_secs_f64() * 1e6)
     }
 
     /// Returns the growth of the server's resident memory, in bytes.
@@ -121,6 +141,9 @@ fn measure_ranks(targets: &[Target; 2]) -> Result<(), BenchError> {
                 target.cpu(3000, &format!("-c 1 {command}"))
             })?;
         }
+        compare(targets, &format!("{members} members, latency of unlink, µs"), |target| {
+            target.unlink_latency("z").map_err(BenchError::io("time UNLINK on", Path::new(&target.address)))
+        })?;
     }
     Ok(())
 }
