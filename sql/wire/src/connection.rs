@@ -272,6 +272,8 @@ pub(crate) struct Connection {
     hosts: Option<Rc<ReaderCores>>,
     /// Whether the session must stay on the primary core.
     stays_on_primary: bool,
+    /// Whether the session has ever had a serialization failure.
+    has_conflicted: bool,
     /// The core chosen for this session's reads. It is chosen only once: with repeated choices, every session would end
     /// up on the primary core and stay there.
     reader: Option<ReaderLink>,
@@ -317,6 +319,7 @@ impl Connection {
             commits: 0,
             hosts: None,
             stays_on_primary: false,
+            has_conflicted: false,
             reader: None,
             coordinators: None,
             interrupted: None,
@@ -366,6 +369,9 @@ impl Connection {
                     };
                     if !is_open {
                         return Ok(());
+                    }
+                    if self.has_conflicted {
+                        self.session.yield_to_older_blocks().await;
                     }
                 }
             }
@@ -604,6 +610,7 @@ impl Connection {
     fn fail(&mut self, error: &SqlError) {
         if error.state() == SqlState::SERIALIZATION_FAILURE {
             self.session.record_serialization_failure();
+            self.has_conflicted = true;
         }
         let cause = self.session.take_move_error().filter(|_| error.state() == SqlState::IN_FAILED_SQL_TRANSACTION);
         let error = cause.as_ref().unwrap_or(error);

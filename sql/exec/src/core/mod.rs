@@ -259,6 +259,9 @@ pub struct Core {
 
     /// The recovered distributed transactions whose outcome is not known yet.
     pub in_doubt: InDoubtTransactions,
+    /// The queue of statements that let all other input go first.
+    #[doc(hidden)]
+    pub low_priority: tokio::sync::Mutex<()>,
     /// The schema changes of prepared transactions, by their numbers.
     pub(crate) prepared_ddl: RefCell<BTreeMap<u32, PreparedSchema>>,
     /// The log index of the newest commit of a prepared transaction, which may not be durable yet.
@@ -378,6 +381,7 @@ impl Core {
             notifications: RefCell::default(),
             prepared: PreparedTransactions::new(Default::default()),
             in_doubt: InDoubtTransactions::default(),
+            low_priority: tokio::sync::Mutex::default(),
             prepared_ddl: RefCell::default(),
             last_decision: Cell::new(LogIndex::ZERO),
             last_definition: Cell::new(LogIndex::ZERO),

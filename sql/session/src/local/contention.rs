@@ -3,10 +3,16 @@
 //! Validation rejects a read that misses any commit after the snapshot, even one that preceded the read. While such a
 //! session's block has only read, its snapshot therefore advances before each query, if its earlier reads are still
 //! valid. The result is that of a transaction that began later. Other sessions keep PostgreSQL's fixed snapshot.
+//!
+//! On a saturated core, a block also spends most of its time in the queue, where its reads become stale. The queries in
+//! the first half of such a block therefore have low priority, so that it waits while it has little to lose.
 
 use cairn_sql_exec::core::Core;
 use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_txn::Parts;
+
+use crate::session::Session;
+use crate::state::SessionStateExt;
 
 /// The number of statements after which one failure is forgotten.
 const FAILURE_STATEMENTS: u32 = 1_000;
@@ -14,6 +20,8 @@ const FAILURE_STATEMENTS: u32 = 1_000;
 const TOLERATED_FAILURES: u32 = 5;
 /// Each renewal validates all earlier reads, so a larger transaction keeps its snapshot.
 const READS_MAX: usize = 256;
+/// A query of low priority stops yielding after this time.
+const YIELD_NANOS_MAX: u64 = 5_000_000;
 
 /// The recent serialization failures of a session.
 #[derive(Default)]
@@ -22,6 +30,9 @@ pub(super) struct Contention {
     remaining: u32,
     /// Whether the block has run only plain queries. Any other statement may have exported or imported the snapshot.
     has_only_read: bool,
+    /// The number of statements in the current transaction, and in the last block.
+    statements: u32,
+    block_statements: u32,
 }
 
 impl Contention {
@@ -37,9 +48,13 @@ impl Contention {
     /// Counts a statement that is about to run, and advances the snapshot for it if that helps.
     pub(super) fn begin_statement(&mut self, step: Step, core: &Core, state: &mut TransactionState) {
         self.remaining = self.remaining.saturating_sub(1);
+        let is_first = matches!(state, TransactionState::Idle);
+        if is_first && self.statements > 1 {
+            self.block_statements = self.statements;
+        }
+        self.statements = if is_first { 1 } else { self.statements.saturating_add(1) };
         let is_contended = self.remaining > TOLERATED_FAILURES * FAILURE_STATEMENTS;
-        self.has_only_read =
-            is_contended && step != Step::Other && (self.has_only_read || matches!(state, TransactionState::Idle));
+        self.has_only_read = is_contended && step != Step::Other && (self.has_only_read || is_first);
         if self.has_only_read
             && step == Step::Query
             && !core.has_remote_tiers()
@@ -51,6 +66,22 @@ impl Contention {
                     shard.renew_snapshot(&mut active.txn);
                 }
             });
+        }
+    }
+}
+
+#[doc(hidden)]
+impl Session {
+    /// Lets the core serve other connections first, if the input that has just arrived has low priority. The core polls
+    /// its sockets between any two such inputs, and never idles because of them.
+    pub async fn yield_to_older_blocks(&self) {
+        let (core, own) = (&self.backend.core, &self.backend.session_state.get().movement.contention);
+        if own.has_only_read && own.statements <= own.block_statements / 2 && self.backend.in_block() {
+            let deadline = core.monotonic_nanos() + YIELD_NANOS_MAX;
+            let _turn = core.low_priority.lock().await;
+            if core.monotonic_nanos() < deadline {
+                tokio::task::yield_now().await;
+            }
         }
     }
 }
