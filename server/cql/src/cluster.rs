@@ -89,6 +89,6 @@ impl Monitor {
         let peers = registered(server).await?;
         peers.iter().filter(|peer| !self.peers.contains(peer)).for_each(|peer| server.publish(Event::NewNode(peer.1)));
         self.peers = peers;
-        Ok(())
+        if server.options.is_member { server.ring.refresh(server, version).await } else { Ok(()) }
     }
 }

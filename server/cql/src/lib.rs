@@ -28,6 +28,7 @@ mod expr;
 mod plan;
 mod purge;
 mod restrictions;
+mod ring;
 mod schema;
 mod select;
 mod server;

@@ -12,6 +12,7 @@ use tokio::sync::{Mutex, broadcast};
 use crate::cluster::Monitor;
 use crate::plan::PreparedCache;
 use crate::purge::Purger;
+use crate::ring::Ring;
 use crate::schema::cache::SchemaCache;
 use crate::{Error, Result, connection};
 
@@ -53,6 +54,7 @@ pub struct Server {
     pub(crate) options: Options,
     pub(crate) schema: SchemaCache,
     pub(crate) prepared: PreparedCache,
+    pub(crate) ring: Ring,
     pub(crate) events: broadcast::Sender<Event>,
     connector: Connector,
     admin: Mutex<Option<Session>>,
@@ -62,7 +64,15 @@ impl Server {
     /// Creates a server. The caller must also poll [`Self::run`].
     pub fn new(options: Options, connector: Connector) -> Rc<Self> {
         let (schema, prepared, admin) = Default::default();
-        Rc::new(Self { options, schema, prepared, events: broadcast::Sender::new(UNSENT_EVENTS_MAX), connector, admin })
+        Rc::new(Self {
+            options,
+            ring: Ring::default(),
+            schema,
+            prepared,
+            events: broadcast::Sender::new(UNSENT_EVENTS_MAX),
+            connector,
+            admin,
+        })
     }
 
     /// Announces changes to clients and removes expired cells, until the future is dropped.

@@ -90,6 +90,20 @@ fn tables_are_distributed_over_a_tier() {
 }
 
 #[test]
+fn drivers_send_statements_to_the_owner() {
+    let (mut cluster, port, hot) = (Cluster::default(), free_port(), ("instance.tier", "hot"));
+    for (host, (key, value)) in (1..).zip([("cluster.tier.hot.replication_factor", "1"), hot, hot]) {
+        let mut instance = cluster.another(1);
+        instance.set_parameter(key, value);
+        instance.set_parameter("instance.cql.listen", &format!("127.0.0.{host}:{port}"));
+        cluster.admit(instance);
+    }
+    cluster.connect(0).ok("create table anchor (id int primary key) distributed by (id) in tier hot");
+    drop([1, 2].map(|instance| cluster.connect_accepted(instance)));
+    run(&cluster.instances[0], SocketAddr::from(([127, 0, 0, 1], port)), python("owners"));
+}
+
+#[test]
 fn cqlsh_and_the_mapper_work() {
     let (server, address) = start(Server::prepare(&[]));
     run(&server, address, python("tools"));
@@ -128,6 +142,13 @@ fn python_programs_survive_a_failover() {
     for script in ["statements", "tools"] {
         run(&cluster.instances[survivor], addresses[survivor], python(script));
     }
+}
+
+#[test]
+#[ignore = "run by `make cql`"]
+fn open_sessions_of_cqlsh_and_the_mapper_survive_a_failover() {
+    let (mut cluster, addresses) = start_cluster();
+    survives_a_failover(&mut cluster, addresses, python("failover_tools"));
 }
 
 #[test]

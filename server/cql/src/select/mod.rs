@@ -7,11 +7,12 @@ mod pushdown;
 mod reader;
 
 use std::rc::Rc;
+use std::sync::LazyLock;
 
 use cairn_cql_protocol::ast::{self, Expr, Operator};
 use cairn_cql_protocol::request::Paging;
 use cairn_cql_protocol::response::{Metadata, Response};
-use cairn_sql_access::{Mode, Session};
+use cairn_sql_access::{Mode, Session, Statement};
 
 use page::{Flow, Page};
 use reader::Reader;
@@ -95,15 +96,37 @@ impl Select {
         scope: Scope<'_>,
         paging: Paging<'_>,
     ) -> Result<Response> {
-        // Most reads need one statement. A transaction block would cost more, and would involve every shard.
+        // Most reads need one statement. A transaction block would cost more.
         if let Some(response) = Reader::new(session, Page::new(self, scope, paging)?, 1)?.read().await? {
             return Ok(response);
         }
+        let partition = self.restrictions.prefix.get(..self.table.partition_len);
+        let has_one_partition = partition.is_some_and(|own| own.iter().all(|part| part.operator == Operator::Equal));
+        match Box::pin(self.read_in_block(session, scope, paging, has_one_partition)).await {
+            // SQL may have distributed the table or its static cells by another key.
+            Err(error) if error.state() == "25000" => Box::pin(self.read_in_block(session, scope, paging, false)).await,
+            result => result,
+        }
+    }
+
+    async fn read_in_block(
+        &self,
+        session: &mut Session,
+        scope: Scope<'_>,
+        paging: Paging<'_>,
+        is_on_one_shard: bool,
+    ) -> Result<Response> {
+        static SINGLE_SHARD: LazyLock<Statement> =
+            LazyLock::new(|| Statement::new("SET LOCAL cairn.single_shard = on", &[]));
         let read = async |session: &mut Session| -> Result<Response> {
+            // Otherwise the block would ask every replica set for its clock.
+            if is_on_one_shard && !session.pipelines_commits() {
+                session.queue(&SINGLE_SHARD, &[]).await?;
+            }
             let response = Reader::new(session, Page::new(self, scope, paging)?, usize::MAX)?.read().await?;
             Ok(response.expect("the number of statements is not limited"))
         };
-        Box::pin(transact(session, Mode::ReadOnly, read)).await
+        transact(session, Mode::ReadOnly, read).await
     }
 
     /// Answers from the rows of a system table, in one page.

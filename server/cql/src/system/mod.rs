@@ -1,6 +1,6 @@
 //! The tables from which drivers learn the topology and the schema. They have the layout of Cassandra 4.0.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use cairn_cql_protocol::ast::{Command, Ddl, Options, Statement};
@@ -53,12 +53,12 @@ pub(crate) async fn rows(
     let records: Vec<Record> = match (table.keyspace.as_str(), table.name.as_str()) {
         ("system", "local") => {
             let address = client.server.filter(|_| own.advertised.ip().is_unspecified()).unwrap_or(own.advertised);
-            vec![instance(&own.cluster, &own.instance, address, schema)]
+            vec![instance(server, &own.instance, address, schema)]
         }
         ("system", _) => cluster::peers(server, session)
             .await?
             .iter()
-            .map(|peer| instance(&own.cluster, &peer.0, peer.1, schema))
+            .map(|peer| instance(server, &peer.0, peer.1, schema))
             .collect(),
         ("system_schema", name) => schema.keyspaces.values().flat_map(|keyspace| of_keyspace(name, keyspace)).collect(),
         _ => Vec::new(),
@@ -69,9 +69,10 @@ pub(crate) async fn rows(
     Ok(records.iter().map(|record| table.columns.iter().map(|column| value(record, &column.name)).collect()).collect())
 }
 
-/// Describes an instance. It has one token, because clients that export a table scan it once for each token.
-fn instance(cluster: &str, name: &str, address: SocketAddr, schema: &Schema) -> Record {
+fn instance(server: &Server, name: &str, address: SocketAddr, schema: &Schema) -> Record {
+    let cluster = server.options.cluster.as_str();
     let id = digest(&[cluster.as_bytes(), name.as_bytes()]);
+    let tokens: BTreeSet<String> = server.ring.tokens(name, id).iter().map(i64::to_string).collect();
     let mut record: Record = vec![
         ("key", "local".into()),
         ("bootstrapped", "COMPLETED".into()),
@@ -84,7 +85,7 @@ fn instance(cluster: &str, name: &str, address: SocketAddr, schema: &Schema) -> 
         ("rack", "rack1".into()),
         ("release_version", "4.0.0".into()),
         ("schema_version", Value::Uuid(schema.version)),
-        ("tokens", Value::Items(vec![(id as i64).to_string().into()])),
+        ("tokens", Value::Items(tokens.into_iter().map(Value::from).collect())),
     ];
     let (ip, port) = (Value::from(address.ip().to_canonical()), Value::Int(address.port().into()));
     record.extend(
