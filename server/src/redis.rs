@@ -28,6 +28,18 @@ pub(crate) fn start(config: &Config, clients: &Clients) -> Result<ProtocolTask, 
     tracing::info!(address = %listener.local_addr()?, tls = tls.is_some(), "listening for Redis clients");
     let options = Options { database: config.redis_database.clone(), superuser: config.pg_user.clone() };
     let server = Server::on_node(options, clients.connector(), tls.is_some());
+    let host = match clients.member() {
+        _ if !address.ip().is_unspecified() => address.ip().to_string(),
+        Some(_) => {
+            config.peer_address().rsplit_once(':').map_or("", |(host, _)| host.trim_matches(['[', ']'])).to_owned()
+        }
+        None => String::new(),
+    };
+    server.advertise(
+        clients.member().map_or(&config.instance_name, |name| &name.instance),
+        &host,
+        listener.local_addr()?.port(),
+    );
     let (background, slots) = (server.clone().run(), Arc::new(Semaphore::new(config.pg_connections_max)));
     let accept = accept_tcp(listener, move |stream: TcpStream| {
         let (server, tls, slot) = (server.clone(), tls.clone(), slots.clone().try_acquire_owned());

@@ -35,6 +35,8 @@ pub(crate) struct Client {
     pub(crate) user: RefCell<String>,
     pub(crate) database: Cell<u8>,
     pub(crate) is_resp3: Cell<bool>,
+    /// Whether the client has sent `READONLY`.
+    pub(crate) reads_replicas: Cell<bool>,
     pub(crate) reply_mode: Cell<ReplyMode>,
     /// The subscriptions in each scope.
     pub(crate) topics: RefCell<[BTreeSet<Bytes>; 4]>,

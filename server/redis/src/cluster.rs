@@ -4,17 +4,19 @@
 //! circle. An outdated map only costs round trips, because every instance can serve every key.
 
 use std::cell::{OnceCell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
 use cairn_base::key_hash::{SLOTS, last_slot, redis_slot};
 
+use crate::client::Client;
 use crate::commands::Call;
 use crate::error::{Error, Result};
 use crate::presence::Announced;
 use crate::pubsub::Scope;
 use crate::sql::Session;
+use crate::transaction::Access;
 use crate::{Server, notifications};
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
@@ -25,6 +27,8 @@ pub(crate) struct Cluster {
     pub(crate) listener: OnceCell<(String, String)>,
     /// The last slot of each range, and its owner's address. It is empty until the first map has arrived.
     pub(crate) ranges: RefCell<BTreeMap<u16, Rc<str>>>,
+    /// The address of each follower, and of its leader. Clients forget unlisted instances, and need these in a failover.
+    pub(crate) replicas: RefCell<BTreeMap<String, String>>,
 }
 
 impl Cluster {
@@ -38,26 +42,33 @@ impl Cluster {
 
     /// Returns whether a key belongs in this instance's listings.
     pub(crate) fn owns(&self, key: &[u8]) -> bool {
-        self.owner(redis_slot(key)).is_none_or(|owner| self.is_own(&owner))
+        self.owner(redis_slot(key)).is_none_or(|owner| self.is_own(&owner) || self.follows(&owner))
+    }
+
+    fn follows(&self, leader: &str) -> bool {
+        self.listener.get().is_some_and(|(own, _)| self.replicas.borrow().get(own).is_some_and(|own| own == leader))
     }
 
     /// Fails with `MOVED` if all keys of a command have one slot, and another instance owns it.
-    pub(crate) fn check_owner(&self, call: &Call) -> Result<()> {
+    pub(crate) fn check_owner(&self, call: &Call, client: &Client) -> Result<()> {
         let mut slots = call.keys().into_iter().map(|key| redis_slot(key));
         let Some(slot) = slots.next().filter(|first| slots.all(|slot| slot == *first)) else { return Ok(()) };
-        match self.owner(slot).filter(|owner| !self.is_own(owner)) {
+        let is_replica_read = client.reads_replicas.get() && call.command.access() != Access::Write;
+        match self.owner(slot).filter(|owner| !(self.is_own(owner) || is_replica_read && self.follows(owner))) {
             Some(owner) => Err(Error::Command(format!("MOVED {slot} {owner}"))),
             None => Ok(()),
         }
     }
 
-    /// Replaces the map with an announced one, which has a line for each range.
+    /// Replaces the map with an announced one, which has a line for each range and each follower.
     fn load(&self, map: &str) {
         let range = |line: &str| {
             let (last, owner) = line.split_once(' ')?;
             Some((last.parse::<u16>().ok().filter(|last| *last < SLOTS)?, Rc::<str>::from(owner)))
         };
         self.ranges.replace(map.lines().filter_map(range).collect());
+        let replicas = map.lines().filter_map(|line| line.strip_prefix("replica ")?.split_once(' '));
+        self.replicas.replace(replicas.map(|(replica, leader)| (replica.to_owned(), leader.to_owned())).collect());
     }
 }
 
@@ -97,17 +108,28 @@ async fn compute(server: &Server, session: &mut Session) -> Result<String> {
     let sql = "SELECT last_bucket, leader FROM cairn_shard_map('redis.keys') m \
                LEFT JOIN cairn_replicaset r ON r.name = m.replicaset ORDER BY 1";
     let rows = session.query(sql, &[]).await?;
+    let members = session.query("SELECT name, replicaset FROM cairn_instance", &[]).await?;
     let mut listeners = vec![(own.clone(), name.clone())];
     server.subscriptions.presence.for_each(Scope::Listener, |topic, _| {
         let topic = String::from_utf8_lossy(topic);
         listeners.extend(topic.split_once(' ').map(|(address, name)| (address.to_owned(), name.to_owned())));
     });
-    let lines = rows.iter().map(|row| {
+    let (mut lines, mut owners) = (Vec::new(), BTreeSet::new());
+    for row in &rows {
         let last = last_slot(row.integer(0) as u16);
         let previous = server.cluster.owner(last);
         let leader = listeners.iter().find(|(_, name)| name.as_bytes() == row.slice(1));
-        let owner = leader.or(listeners.iter().find(|(address, _)| previous.as_deref() == Some(address.as_str())));
-        format!("{last} {}", owner.map_or(own, |(address, _)| address))
-    });
-    Ok(lines.collect::<Vec<_>>().join("\n"))
+        let owner = leader
+            .or(listeners.iter().find(|(address, _)| previous.as_deref() == Some(address.as_str())))
+            .unwrap_or(&listeners[0]);
+        lines.push(format!("{last} {}", owner.0));
+        owners.insert(owner);
+    }
+    let sets: BTreeMap<&[u8], &[u8]> = members.iter().map(|row| (row.slice(0), row.slice(1))).collect();
+    for (address, name) in listeners.iter().filter(|listener| !owners.contains(*listener)) {
+        let Some(set) = sets.get(name.as_bytes()) else { continue };
+        let leader = owners.iter().find(|owner| sets.get(owner.1.as_bytes()) == Some(set));
+        lines.extend(leader.map(|leader| format!("replica {address} {}", leader.0)));
+    }
+    Ok(lines.join("\n"))
 }

@@ -71,7 +71,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("cairn-example-nightly-job", "plugin"),
     ("cairn-example-weather-cache", "plugin"),
     ("cairn-rdb", ""),
-    ("cairn-redis", "rdb sql-access"),
+    ("cairn-redis", "base rdb sql-access"),
     ("cairn-cql-protocol", "base sql-types"),
     ("cairn-cql", "base cql-protocol sql-access sql-types"),
     ("cairn-config", ""),

@@ -122,6 +122,7 @@ mod rebalancing;
 mod redis;
 mod reindex;
 mod remote_writes;
+mod replicated_shards;
 mod resizing;
 mod restore_targets;
 mod rewrites;

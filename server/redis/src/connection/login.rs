@@ -72,6 +72,7 @@ impl Connection {
         (self.db, self.queue, self.watched) = Default::default();
         self.client.database.set(0);
         self.client.is_resp3.set(false);
+        self.client.reads_replicas.set(false);
         self.client.name.take();
         self.client.reply_mode.take();
         self.log_in_without_password().await.map(|()| Reply::status("RESET"))

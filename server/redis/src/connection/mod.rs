@@ -183,7 +183,7 @@ impl Connection {
             && self.watched.is_empty()
             && self.queue.as_ref().is_none_or(Queue::is_empty)
         {
-            self.server.cluster.check_owner(&call)?;
+            self.server.cluster.check_owner(&call, &self.client)?;
         }
         call.check_memory(&self.server).map(|()| call)
     }

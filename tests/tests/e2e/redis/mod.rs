@@ -2,7 +2,9 @@
 
 mod concurrency;
 mod differential;
+mod instances;
 mod limits;
+mod long_keys;
 mod messages;
 mod scripts;
 mod sql_sessions;
@@ -141,7 +143,7 @@ fn bad_requests_and_scripts_fail_alone() {
     }
     let mut redis = connect(port);
     assert!(redis.run("monitor").contains("0A000"));
-    assert!(redis.run(&format!("set {} v", "k".repeat(100_000))).starts_with("ERR"));
+    assert!(redis.run(&format!("set {} v", "k".repeat(1_100_000))).starts_with("ERR"));
     for script in [
         "return os.exit()",
         "x = 1",

@@ -147,6 +147,7 @@ pub(crate) fn write_fixture(name: &str) {
     let (mut server, port) = start(&SMALL_FILES);
     let mut redis = connect(port);
     fill(&mut redis);
+    redis.run(&format!("set {} long", "k".repeat(9000)));
     redis.run(&format!("hset small b {} a 2; lpush jobs a; zadd scores -1.5 m; select 1", "v".repeat(300)));
     fill(&mut redis);
     server.connect().ok("call redis_1.set_format(1); select redis.push('jobs', 'unpacked')");
@@ -164,6 +165,9 @@ fn packed_members_of_released_versions_open() {
         let mut redis = connect(port);
         let small = redis.run("hkeys small; hstrlen small b; lrange jobs 0 -1; zscore scores m");
         assert_eq!(small, "[b a]; 300; [a unpacked]; -1.5");
+        let key = "k".repeat(9000);
+        let old = if format!("{fixture:?}").contains("redis-1.") { "(nil)" } else { "long" };
+        assert_eq!(redis.run(&format!("getset {key} v; keys k*")), format!("{old}; [{key}]"));
         for schema in ["redis", "redis_1"] {
             assert_filled(&mut redis);
             redis.run("zadd z 100 new; select 1");
