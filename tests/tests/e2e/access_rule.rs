@@ -173,6 +173,9 @@ fn instances_of_tiers_enforce_the_rule_and_add_to_it() {
     });
     assert_no_files(&ports(&cluster.instances), "secret", &cluster.instances[0]);
 
+    let create = "create table t (id int primary key) in tier hot";
+    psql(cluster.instances[0].port(), "postgres", "secret", create).expect("the tier stores a table");
+
     // The tier remembers the rule while the primary replica set is down.
     cluster.instances.iter_mut().for_each(Server::kill);
     cluster.instances[1..].iter_mut().for_each(|instance| instance.restart().expect("it starts"));

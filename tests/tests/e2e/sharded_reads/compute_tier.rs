@@ -1,5 +1,6 @@
 //! A tier without rows. `CAIRN_CALLS` sets the number of calls, whose CPU times are printed.
 
+use cairn_tests::server::free_port;
 use cairn_tests::{Cluster, Server, number};
 
 use super::*;
@@ -10,8 +11,8 @@ fn cpu_ticks(server: &Server) -> u64 {
     stat.split(' ').skip(13).take(2).map(|ticks| ticks.parse::<u64>().expect("a number")).sum()
 }
 
-/// Starts a catalog instance, two shards and a compute instance, in this order.
-fn start() -> Cluster {
+/// Starts a catalog instance, two shards and a compute instance, in this order. Also returns the last one's read port.
+fn start() -> (Cluster, u16) {
     let mut cluster = Cluster::start_with(
         1,
         &[("cluster.tier.hot.replication_factor", "1"), ("cluster.tier.compute.bucket_count", "0")],
@@ -19,13 +20,15 @@ fn start() -> Cluster {
     (0..2).for_each(|_| cluster.add_hot());
     let mut instance = cluster.another(1);
     instance.set_parameter("instance.tier", "compute");
+    let port = free_port();
+    instance.set_parameter("instance.pg.read_listen", &format!("127.0.0.1:{port}"));
     cluster.admit(instance);
-    cluster
+    (cluster, port)
 }
 
 #[test]
 fn copy_checks_constraints_and_fires_triggers_after_unrelated_ddl() {
-    let cluster = start();
+    let (cluster, _) = start();
     let mut admin = cluster.connect(0);
     create_bank(&mut admin, "hot");
     admin.ok("create table card (id int primary key, owner int references account, code text unique)
@@ -51,7 +54,7 @@ fn copy_checks_constraints_and_fires_triggers_after_unrelated_ddl() {
 
 #[test]
 fn routines_run_on_the_compute_instance() {
-    let cluster = start();
+    let (cluster, read_port) = start();
     let mut admin = cluster.connect(0);
     create_bank(&mut admin, "hot");
     admin.ok("create function score(key int) returns bigint language plpgsql as $$
@@ -72,4 +75,6 @@ fn routines_run_on_the_compute_instance() {
         Vec::from_iter(cluster.instances.iter().zip(before).map(|(instance, before)| cpu_ticks(instance) - before));
     println!("CPU ticks of the storage instances: {:?}; of the compute instance: {}", &used[..3], used[3]);
     assert_eq!(admin.ok("select sum(handovers) from cairn_stat_shards").value(), "0");
+    let mut reader = Client::connect(read_port).expect("the read port takes clients");
+    assert_eq!(reader.ok("select count(*) from account").value(), "60");
 }
