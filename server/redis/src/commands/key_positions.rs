@@ -1,5 +1,7 @@
 //! Which words of a command are keys.
 
+use std::sync::LazyLock;
+
 use bytes::Bytes;
 
 use super::{Call, Command};
@@ -51,7 +53,9 @@ impl Command {
 impl Call {
     /// Returns the keys whose positions depend on no other argument.
     pub(crate) fn fixed_keys(&self) -> impl Iterator<Item = &Bytes> {
-        let (words, [first, last, step]) = (&self.words[..], self.command.fixed_keys());
+        static POSITIONS: LazyLock<Vec<[i64; 3]>> =
+            LazyLock::new(|| super::table::COMMANDS.iter().map(Command::fixed_keys).collect());
+        let (words, [first, last, step]) = (&self.words[..], POSITIONS[self.index]);
         let last = if last < 0 { words.len() as i64 + last } else { last };
         let fixed = words.get(first as usize..=last as usize).filter(|_| step > 0).unwrap_or_default();
         fixed.iter().step_by(step.max(1) as usize)

@@ -67,9 +67,11 @@ pub(super) async fn rank(db: &mut Keyspace, mut args: Args<'_>, from: End) -> Re
 async fn pop_first(db: &mut Keyspace, keys: &[Bytes], end: End, count: i64) -> Result<Option<(Bytes, Vec<Member>)>> {
     let Some(mut entry) = db.find_first(keys, Kind::SortedSet).await? else { return Ok(None) };
     let ranks = ranges::window(0..entry.count, end, 0, count);
-    let popped = ranges::read(db, &entry, ranks.clone(), end).await?;
+    let popped = ranges::read(db, &entry, ranks, end).await?;
     if !popped.is_empty() {
-        entry.remove_range(db, ranks).await?;
+        for member in &popped {
+            entry.remove(db, &member.name).await?;
+        }
         db.save(&entry, end.choose("zpopmin", "zpopmax"));
     }
     Ok(Some((entry.key, popped)))

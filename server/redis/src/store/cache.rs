@@ -43,11 +43,13 @@ struct Cached<T> {
     row: Option<T>,
     is_stored: bool,
     is_changed: bool,
+    /// Whether the transaction has changed the expiry of a key. Otherwise an update skips the index on it.
+    has_new_expiry: bool,
 }
 
 impl<T> Cached<T> {
     fn unchanged(row: Option<T>) -> Self {
-        Self { is_stored: row.is_some(), row, is_changed: false }
+        Self { is_stored: row.is_some(), row, is_changed: false, has_new_expiry: false }
     }
 
     /// Marks the row as written. If it has changed, returns whether the table has an older version.
@@ -198,6 +200,8 @@ impl Keyspace {
         self.cache.key_bytes += new.as_ref().map_or(0, |entry| entry.value.len());
         self.transaction.count(database, Usage::of(new.as_ref()) - Usage::of(cached.row.as_ref()));
         cached.is_changed = true;
+        let expiry = |row: &Option<Entry>| row.as_ref().and_then(|entry| entry.expires_at);
+        cached.has_new_expiry |= expiry(&new) != expiry(&cached.row);
         std::mem::replace(&mut cached.row, new)
     }
 
@@ -230,7 +234,7 @@ impl Keyspace {
     pub(super) fn write_node(&mut self, overflow: &Overflow, id: i64, existed: bool, new: Option<Node>) {
         let (_, cached) = self.cache.nodes.entry((self.sql.database, overflow.collection, id)).or_insert_with(|| {
             self.cache.node_bytes += new.as_ref().map_or(0, Node::size);
-            (overflow.origin.clone(), Cached { row: None, is_stored: existed, is_changed: true })
+            (overflow.origin.clone(), Cached { is_stored: existed, ..Cached::unchanged(None) })
         });
         (cached.row, cached.is_changed) = (new, true);
     }
@@ -239,7 +243,7 @@ impl Keyspace {
     pub(super) fn change_node(&mut self, overflow: &Overflow, id: i64, node: Node) -> &mut Node {
         let entry = self.cache.nodes.entry((self.sql.database, overflow.collection, id));
         let (_, cached) =
-            entry.or_insert_with(|| (overflow.origin.clone(), Cached { row: None, is_stored: true, is_changed: true }));
+            entry.or_insert_with(|| (overflow.origin.clone(), Cached { is_stored: true, ..Cached::unchanged(None) }));
         cached.is_changed = true;
         cached.row.insert(node)
     }
@@ -320,6 +324,9 @@ fn queue_row(session: &mut Session, key: &Bytes, cached: &mut Cached<Entry>) {
     let Entry { kind, version, count, value, packed, .. } = entry;
     let expires_at = &entry.expires_at.map(Time);
     if *kind == Kind::String {
+        if is_stored && !cached.has_new_expiry {
+            return session.queue("UPDATE @.keys SET version = $2, value = $3 WHERE key = $1", &[key, version, value]);
+        }
         let sql = match is_stored {
             true => "UPDATE @.keys SET expires_at = $2, version = $3, value = $4 WHERE key = $1",
             false => "INSERT INTO @.keys (key, expires_at, version, value) VALUES ($1, $2, $3, $4)",
