@@ -10,6 +10,8 @@ help::
 	@echo "  handovers                     run the SQL corpus with hand-overs between cores and between instances"
 	@echo "  coordinators                  run the tests of sharded transactions at full size, with 200 kills"
 	@echo "  feature-matrix                use every feature in each deployment, and in its backup, dump and baked file"
+	@echo "  replicated-shards             kill three instances with four shards each 200 times"
+	@echo "  data-centres                  lose each instance and data centre of the documented layouts"
 	@echo "  sharded-reads                 check 10,000 sums of sharded tables on followers and in the past"
 	@echo "  distributed-queries           compare TPC-H on four replica sets with one node; PERMILLE=1000 is scale 1"
 	@echo "  partitions [ROUNDS=10]        check transfers while packets between network namespaces are dropped"
@@ -24,6 +26,7 @@ help::
 	@echo "  model, tsan, asan, miri       check memtx's concurrency with loom, a sanitizer or Miri"
 	@echo "  publishing                    compare 1,000 decoded scripts with PostgreSQL, and kill publishers 200 times"
 	@echo "  subscriptions [ROUNDS=200]    kill subscribers, their sources and live copies"
+	@echo "  cluster-size                  run transfers on 32 instances, and count messages on 256 simulated shards"
 	@echo "  rebalancing                   move large tables and every key type under dumps and pgbench"
 	@echo "  subscription-rates [SCALE=10] measure first copy and catch-up beside PostgreSQL"
 	@echo "  races [ROUNDS=100]            verify concurrent reads and writes on memtx"
@@ -66,6 +69,14 @@ handovers: build
 feature-matrix: build
 	CAIRN_ROUNDS=1000 $(E2E) cross_shard_exclusion::
 	$(E2E) --test-threads=1 --ignored feature_matrix_services::
+
+.PHONY: replicated-shards
+replicated-shards: build
+	CAIRN_SHARDS=4 CAIRN_CRASHES=200 $(E2E) --test-threads=1 --include-ignored replicated_shards::
+
+.PHONY: data-centres
+data-centres: build
+	$(E2E) --test-threads=1 --include-ignored --nocapture data_centres::
 
 .PHONY: sharded-reads
 sharded-reads: build
@@ -187,9 +198,15 @@ distributed-queries: PERMILLE ?= 1000
 distributed-queries: build
 	CAIRN_TPCH_PERMILLE=$(PERMILLE) CAIRN_ROUNDS=3 $(E2E) distributed_queries::measurements:: --include-ignored --nocapture --test-threads 1
 
+.PHONY: cluster-size
+cluster-size: build
+	CAIRN_ROWS=100000 $(E2E) catalog_leases::growth:: --include-ignored --nocapture --test-threads 1
+	cargo test --release --workspace --test it -- size::hundreds_of_shards --ignored --nocapture
+
 .PHONY: rebalancing
 rebalancing:
 	CAIRN_ROWS=100000 CAIRN_DUMPS=12 $(E2E) rebalancing:: resizing:: moved_rows:: --nocapture
+	$(E2E) default_shards:: --ignored --nocapture
 
 races:
 	CAIRN_ROUNDS=$(ROUNDS) cargo test --release --workspace --test torture -- --nocapture

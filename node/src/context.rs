@@ -40,6 +40,8 @@ pub(crate) struct Context {
     pub(crate) requests: mpsc::UnboundedSender<Request>,
     pub(crate) remote: Rc<RemoteSets>,
     pub(crate) shards: Shards,
+    /// The per-core shards with which a member has founded its cluster.
+    pub(crate) unreplicated_tier: Option<cairn_sql_session::RemoteTier>,
     pub(crate) backups: Rc<Backups>,
     /// The registry of the primary core's sessions.
     pub(crate) cancels: CancelRegistry,
@@ -134,7 +136,7 @@ impl Context {
 
     pub(crate) fn core_config(&self) -> CoreConfig {
         let mut config = settings::core_config(&self.config, &self.storage.engines, &self.storage.clock);
-        config.far_tiers.extend(self.shards.tier(&self.config));
+        config.far_tiers.extend(self.shards.tier(&self.config).or_else(|| self.unreplicated_tier.clone()));
         config
     }
 
@@ -170,6 +172,10 @@ impl LocalNode for Context {
 
     fn serve_query_worker(&self, worker: u64, connection: cairn_sql_wire::TcpTransport) {
         self.analytics.accept(worker, Box::new(connection));
+    }
+
+    fn shard_routes(&self) -> Option<Arc<cairn_cluster::hosted::ShardRoutes>> {
+        Some(self.resources.shard_routes())
     }
 
     fn serve_plugins(&self, link: Box<dyn PeerConnection>) {

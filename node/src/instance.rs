@@ -99,6 +99,10 @@ impl Instance {
             remote: RemoteSets::new(&config, matches!(replayed, Replayed::Replicated(_)))?,
             backups: Backups::new(&config, location, engines, storage.engines.clone(), shards.clone()),
             shards,
+            unreplicated_tier: match replayed {
+                Replayed::Replicated(_) => crate::hosted_shards::unreplicated_tier(location.path())?,
+                Replayed::Local(..) => None,
+            },
             cancels,
             accepted,
             resources: resources.clone(),
@@ -158,10 +162,15 @@ impl Instance {
         }
     }
 
+    /// Returns the replica of a cluster member.
+    pub(crate) fn replica(&self) -> Option<Rc<Replica>> {
+        if let Mode::Replicated(replica, _) = &self.mode { Some(replica.clone()) } else { None }
+    }
+
     /// Prepares the database for clients. The second result completes if a per-core shard fails.
     ///
-    /// A standalone instance starts its shards and reader cores now. A cluster member has no shards, and starts its
-    /// reader cores when it becomes the leader.
+    /// A standalone instance starts its shards and reader cores now. A cluster member starts its reader cores when it
+    /// becomes the leader.
     pub(crate) async fn start_serving(
         &self,
         planned: Planned,
@@ -172,6 +181,10 @@ impl Instance {
         let primary = match &self.mode {
             Mode::Local(primary) => primary,
             Mode::Replicated(replica, name) => {
+                tokio::task::spawn_local(cairn_cluster::report_load(
+                    Rc::downgrade(replica),
+                    context.statistics.clone(),
+                ));
                 let clients = Clients::replicated(replica.clone(), name.clone(), context);
                 return Ok((clients, Box::pin(std::future::pending())));
             }

@@ -34,8 +34,8 @@
 //!   recovers.
 //! - A shutdown terminates the sessions, waits up to ten seconds for them, and writes a checkpoint.
 //! - The node installs no signal handler, allocator or tracing subscriber, reads no `CAIRN_` environment variable,
-//!   listens for clients only on its admin socket, and never exits the process. It returns a [`Stop`] reason or an
-//!   [`Error`].
+//!   listens for clients only on its admin socket and the ports of replicated shards, and never exits the process. It
+//!   returns a [`Stop`] reason or an [`Error`].
 //!
 //! ## Reading order
 //!
@@ -43,7 +43,7 @@
 //! 2. Startup and shutdown: `lifecycle`, `location`, `instance`, `recovery`, `context`, `resources`.
 //! 3. Background work: `log_driver`, `commit_timer`, `applier`, `maintenance`, `checkpoint`, `readers`, `services`,
 //!    `metrics`, `sql_tasks`.
-//! 4. More cores: `cores`, `reader_cores`, `io_offload`, `busy_poll`, `shards`, `shard`.
+//! 4. More cores: `cores`, `reader_cores`, `io_offload`, `busy_poll`, `shards`, `shard`, `hosted_shards`.
 //! 5. Configuration of the layers: `engines`, `settings`, `reception`, `tiers`, `machine`.
 
 mod admin_socket;
@@ -61,6 +61,7 @@ mod cores;
 mod engines;
 mod error;
 mod handle;
+mod hosted_shards;
 mod instance;
 mod io_offload;
 mod lifecycle;

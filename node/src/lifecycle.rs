@@ -18,6 +18,7 @@ use tokio::task::{JoinHandle, JoinSet, LocalSet};
 
 use crate::cores::CORE_STACK_BYTES;
 use crate::engines::Engines;
+use crate::hosted_shards::{Host, HostedShards};
 use crate::instance::Instance;
 use crate::location::Location;
 use crate::resources::Resources;
@@ -38,7 +39,19 @@ pub enum Stop {
 ///
 /// When the node is ready, `frontend` is called inside the core's `LocalSet`. It passes accepted connections to
 /// [`Clients`], and returns to request a shutdown. If the node stops by itself, the future is dropped.
-pub fn run<F>(mut options: Options, frontend: impl FnOnce(Clients) -> F + 'static) -> Result<Stop, Error>
+pub fn run<F>(options: Options, frontend: impl FnOnce(Clients) -> F + 'static) -> Result<Stop, Error>
+where
+    F: Future<Output = Result<(), BoxError>> + 'static,
+{
+    run_in(None, options, frontend)
+}
+
+/// Like [`run`], for a node that may be a shard of another.
+pub(crate) fn run_in<F>(
+    host: Option<&Host>,
+    mut options: Options,
+    frontend: impl FnOnce(Clients) -> F + 'static,
+) -> Result<Stop, Error>
 where
     F: Future<Output = Result<(), BoxError>> + 'static,
 {
@@ -51,14 +64,24 @@ where
         return Err(Error::Config("a cluster member cannot be embedded: start it with `cairn run`".to_owned()));
     }
     retention::resolve(&mut options, location.data_dir().map(|dir| dir.path.as_path()))?;
-    let (admin, socket_file) = admin_socket::bind(&options.config, location.path())?.unzip();
-    let (resources, threads) = (Resources::new(login_services::open(&options.config)?), ThreadGroup::default());
+    let (socket, resources) = match host {
+        Some(host) => (None, host.resources.for_hosted_shard()),
+        None => (
+            admin_socket::bind(&options.config, location.path())?,
+            Resources::new(login_services::open(&options.config)?),
+        ),
+    };
+    let ((admin, socket_file), threads) = (socket.unzip(), ThreadGroup::default());
+    // The process outlives a shard that has stopped by itself.
+    let leaks = |stopped: &Result<Stop, Error>| {
+        options.leak_on_stop && (host.is_none() || matches!(stopped, Ok(Stop::Requested)))
+    };
     let primary_core = || {
         let (tasks, mut instance) = (LocalSet::new(), None);
         let stopped =
-            tasks.block_on(&runtime, serve(&options, &mut location, &resources, &mut instance, admin, frontend));
+            tasks.block_on(&runtime, serve(host, &options, &mut location, &resources, &mut instance, admin, frontend));
         // No task runs after this point, so a failed node acknowledges nothing while it is closed.
-        if options.leak_on_stop {
+        if leaks(&stopped) {
             std::mem::forget((instance, tasks, runtime));
         } else {
             // Destructors of sessions may use timers or spawn tasks.
@@ -72,21 +95,22 @@ where
         }
         stopped
     };
-    let stopped = stacker::grow(CORE_STACK_BYTES, || match options.leak_on_stop {
+    let stopped = stacker::grow(CORE_STACK_BYTES, || match options.leak_on_stop && host.is_none() {
         true => primary_core(),
         false => threads.enter(primary_core),
     });
     let stopped = stopped.map_err(Error::with_real_paths);
-    if let Some(log) = resources.login_services().audit {
+    if let Some(log) = resources.login_services().audit.filter(|_| host.is_none()) {
         log.close(&stopped.as_ref().map_or_else(Error::to_string, |stop| format!("{stop:?}").to_lowercase()));
     }
     resources.hold_location(location);
-    let closed = resources.release(&threads, socket_file, options.leak_on_stop);
+    let closed = resources.release(&threads, socket_file, leaks(&stopped));
     stopped.and_then(|stop| closed.map(|()| stop))
 }
 
 /// Performs steps 2 to 5. Stores the instance in `opened`, so that the caller can close it after any failure.
 async fn serve<F>(
+    host: Option<&Host>,
     options: &Options,
     location: &mut Location,
     resources: &Resources,
@@ -100,7 +124,7 @@ where
     let engines = Engines::new(options);
     let planned = Planned::of(&options.config, location)?;
     let address = options.client_address.map(|address| address.to_string()).unwrap_or_default();
-    let (instance, mut inputs) = Instance::open(
+    let opening = Instance::open(
         options.config.clone(),
         &engines,
         location,
@@ -108,12 +132,23 @@ where
         planned.shards.clone(),
         options.plugins.clone(),
         resources,
-    )
-    .await?;
+    );
+    let (instance, mut inputs) = match host {
+        None => opening.await?,
+        // A new shard may be waiting for its group.
+        Some(host) => tokio::select! {
+            open = opening => open?,
+            () = host.stopped() => return Ok(Stop::Requested),
+        },
+    };
     *opened = Some(instance.clone());
 
     let mut tasks = JoinSet::new();
-    let (clients, shard_failure) = instance.start_serving(planned, &engines, &mut tasks).await?;
+    let (clients, mut shard_failure) = instance.start_serving(planned, &engines, &mut tasks).await?;
+    let hosted = HostedShards::new(options, location.path(), resources);
+    if let Some(replica) = instance.replica().filter(|_| host.is_none()) {
+        shard_failure = Box::pin(hosted.clone().run(replica));
+    }
     let supervisor = inputs.supervisor.take();
     let failure = instance.start_background(inputs, &mut tasks);
     let (node, inbox) = Handle::channel();
@@ -142,9 +177,13 @@ where
         Stop::Requested => {
             instance.stop().await?;
             instance.stop_shards(location.path()).await?;
+            hosted.stop().await;
             tracing::info!("stopped");
         }
-        Stop::Restart => tracing::info!("restarting to install a snapshot"),
+        Stop::Restart => {
+            tracing::info!("restarting to install a snapshot");
+            hosted.stop().await;
+        }
     }
     Ok(stop)
 }

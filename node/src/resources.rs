@@ -4,6 +4,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use cairn_cluster::hosted::ShardRoutes;
 use cairn_engine_api::Engine;
 use cairn_launcher::Environment;
 use cairn_sql_analytics::ThreadGroup;
@@ -34,11 +35,22 @@ struct Held {
     metrics: NodeMetrics,
     shared_clock: Arc<SharedClock>,
     subscriptions: Arc<Environment>,
+    shard_routes: Arc<ShardRoutes>,
 }
 
 impl Resources {
     pub(crate) fn new(login_services: LoginServices) -> Self {
         Self(Arc::new(Mutex::new(Held { login_services, ..Held::default() })))
+    }
+
+    /// Returns the resources of a hosted shard, which it releases on its own.
+    pub(crate) fn for_hosted_shard(&self) -> Self {
+        let (login_services, metrics, shard_routes) = (self.login_services(), self.metrics(), self.shard_routes());
+        Self(Arc::new(Mutex::new(Held { login_services, metrics, shard_routes, ..Held::default() })))
+    }
+
+    pub(crate) fn shard_routes(&self) -> Arc<ShardRoutes> {
+        self.held().shard_routes.clone()
     }
 
     pub(crate) fn login_services(&self) -> LoginServices {

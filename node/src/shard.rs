@@ -29,9 +29,8 @@ const SESSIONS_MORE: usize = 32;
 /// The minimum that the configuration accepts for vinyl's cache and write buffer.
 const VINYL_BYTES_MIN: u64 = 1 << 20;
 
-/// Returns the configuration of one of `shards` shards. Together they get as much memory as the database's own tables.
+/// Returns the configuration of one of `shards` shards.
 pub(crate) fn config(server: &Config, name: &str, directory: PathBuf, shards: usize) -> Config {
-    let share = |bytes: u64| bytes.div_ceil(shards as u64);
     Config {
         instance_name: name.to_owned(),
         tier: TIER.to_owned(),
@@ -45,6 +44,14 @@ pub(crate) fn config(server: &Config, name: &str, directory: PathBuf, shards: us
         pg_tls: None,
         pg_connections_max: (SESSIONS_FOR_EACH * server.pg_connections_max + SESSIONS_MORE)
             .min(machine::connections_max()),
+        ..with_memory_share(server, shards)
+    }
+}
+
+/// Divides the memory limits among the shards. Together they get as much as the database's own tables.
+pub(crate) fn with_memory_share(server: &Config, shards: usize) -> Config {
+    let share = |bytes: u64| bytes.div_ceil(shards as u64);
+    Config {
         memtx_memory: engines::memtx_limit(server).map_or(0, share),
         vinyl_cache: share(server.vinyl_cache).max(VINYL_BYTES_MIN),
         vinyl_write_buffer: share(server.vinyl_write_buffer).max(VINYL_BYTES_MIN),

@@ -1,4 +1,4 @@
-//! Per-core shards, which together store the tier `cores`.
+//! The per-core shards of a standalone server, which together store the tier `cores`.
 //!
 //! A shard is an instance with its own engines and WAL, in the data directory `DIR/cores/N`. It has no port. The
 //! database treats it as a remote replica set, and reaches it through in-memory pipes. The coordinator on its thread
@@ -23,12 +23,13 @@ use crate::backup::OpenSnapshot;
 use crate::context::Context;
 use crate::cores::Cores;
 use crate::engines::Engines;
+use crate::hosted_shards::adopt_restored;
 use crate::location::Location;
 use crate::reader_cores::CoordinatorSetup;
 use crate::{Error, machine, shard};
 
 /// The name of the tier, and of the directory that holds the shards.
-pub(crate) const TIER: &str = "cores";
+pub(crate) const TIER: &str = cairn_cluster::hosted::TIER;
 /// Buffer size of a session's pipe, in each direction.
 const PIPE_BYTES: usize = 256 << 10;
 /// The name of a shard's directory while it is being removed.
@@ -90,29 +91,16 @@ fn existing_in(data: &Path) -> Result<BTreeSet<usize>, Error> {
     Ok(numbers)
 }
 
-/// Refuses per-core shards on a cluster member, because their rows would not be replicated.
-fn refuse_in_cluster(config: &Config, data: &Path) -> Result<(), Error> {
-    if !existing_in(data)?.is_empty() {
-        return Err(Error::Config(format!(
-            "{} has per-core shards, which a cluster member cannot have: run it standalone with -c \
-             instance.shard_per_core=off, move the tables of tier {TIER} with ALTER TABLE ... SET TIER, and stop it",
-            data.display()
-        )));
-    }
-    match config.shard_per_core {
-        Some(true) => Err(Error::Config(
-            "a cluster member cannot have per-core shards: start one instance with --tier for each core".to_owned(),
-        )),
-        _ => Ok(()),
-    }
-}
-
 impl Planned {
     /// Plans the shards that the directory has and those that the configuration asks for.
     pub(crate) fn of(config: &Config, location: &Location) -> Result<Self, Error> {
         let data = location.path();
         if location.is_replicated(config) {
-            refuse_in_cluster(config, data)?;
+            if config.shard_per_core == Some(true) {
+                check(config)?;
+                adopt_restored(data).map_err(|error| Error::io("cannot move the shards of the backup", error))?;
+            }
+            return Ok(Self { shards: Shards::default(), directory: data.join(TIER), calls: Vec::new() });
         }
         let mut numbers = existing_in(data)?;
         let wanted =

@@ -21,6 +21,8 @@ use crate::credentials::Credentials;
 use crate::directory::Identity;
 use crate::gateway::active_core;
 use crate::handshake::{Answer, Hello, Incoming, Request, Service, dial};
+use crate::hosted::{MissingShard, shard_number, split_address};
+use crate::hosted_arbiter::is_hosted;
 use crate::leader_lookup::{LEADER_WAIT, ask_leader};
 use crate::lease::Lease;
 use crate::replica::Replica;
@@ -42,6 +44,9 @@ pub(crate) struct LeaseOffer {
     replica_set: Option<String>,
     /// The addresses of the primary replica set, starting with its leader.
     primary: Vec<String>,
+    /// For a hosted shard, the number of shards on its host.
+    #[serde(default)]
+    shards: usize,
 }
 
 /// This instance's part in the leases.
@@ -51,16 +56,36 @@ pub(crate) struct CatalogLease {
     holder: OnceCell<(String, Rc<LeaseHolder>)>,
     /// This instance knows that every instance coordinates.
     is_enabled: Cell<bool>,
+    /// On the catalog leader: for each address, a token that exists while its link is open.
+    links: RefCell<BTreeMap<String, Weak<()>>>,
     /// [`Hello::enforces_constraints`] of each member of this replica set that has connected.
     pub(crate) enforces_constraints: RefCell<BTreeMap<u64, bool>>,
 }
 
 impl CatalogLease {
+    /// Returns whether this leader has a link to the instance. A link ends after five seconds of silence.
+    pub(crate) fn is_linked(&self, address: &str) -> bool {
+        self.links.borrow().get(address).is_some_and(|token| token.strong_count() > 0)
+    }
+
+    fn record_link(&self, address: &str) -> Rc<()> {
+        let token = Rc::new(());
+        self.links.borrow_mut().insert(address.to_owned(), Rc::downgrade(&token));
+        token
+    }
+
     /// Returns why the sender is refused, if it is an instance of an earlier release and the upgrade has ended.
     pub(crate) fn refusal(&self, hello: &Hello) -> Option<String> {
         let is_instance = hello.from != 0 || matches!(hello.request, Request::Join(_));
         (self.is_enabled.get() && is_instance && !hello.coordinates)
             .then(|| "all instances of this cluster run a later release of Cairn: upgrade this instance".to_owned())
+    }
+
+    /// Returns the shard that an offer is meant for, unless the offer comes from another cluster.
+    pub(crate) fn missing_shard(&self, offer: LeaseOffer) -> Option<MissingShard> {
+        let LeaseOffer { cluster_id, replica_set, primary, shards, .. } = offer;
+        self.holder.get().filter(|(id, _)| *id == cluster_id)?;
+        Some(MissingShard { replica_set: replica_set?, cluster_id, primary, count: shards })
     }
 
     /// Returns the lease before the instance stops. Otherwise it expires.
@@ -73,7 +98,7 @@ impl CatalogLease {
 
 /// Accepts a link from the catalog leader, and serves it until it ends.
 pub(crate) async fn hold(replica: &Rc<Replica>, identity: &Identity, offer: LeaseOffer, mut incoming: Incoming) {
-    let LeaseOffer { cluster_id, cluster_name, replica_set, primary } = offer;
+    let LeaseOffer { cluster_id, cluster_name, replica_set, primary, .. } = offer;
     let known = &replica.catalog_lease.holder;
     let is_own_set = |set: &String| identity.cluster_name == format!("{cluster_name}.{}", set.replace('/', "."));
     if !replica_set.as_ref().is_none_or(is_own_set) || known.get().is_some_and(|(id, _)| *id != cluster_id) {
@@ -145,7 +170,7 @@ fn instances(replica: &Replica, core: &Core) -> Vec<Instance> {
         all.extend(set.addresses().into_iter().map(instance));
     }
     if !all.is_empty() {
-        for member in replica.group().members().present() {
+        for member in replica.group().members().present().filter(|member| !is_hosted(&member.peer)) {
             all.push(Instance { address: member.peer.clone(), replica_set: None, is_arbiter: member.arbiter });
         }
     }
@@ -176,6 +201,7 @@ pub(crate) fn grant(replica: &Rc<Replica>, core: &Rc<Core>, raft_lease: Lease, t
     if replica.router.access.scope() == Scope::Tier {
         return Ok(());
     }
+    tokio::task::spawn_local(crate::default_shards::maintain(replica.clone(), Rc::downgrade(core)));
     let holders: Vec<_> = instances(replica, core).iter().filter(|it| !it.is_arbiter).map(Instance::holder).collect();
     let server = core.lease_server(term, &holders).map_err(|error| Error::failed("cannot read the catalog", error))?;
     let watched = Rc::downgrade(replica);
@@ -236,6 +262,7 @@ impl CatalogLeader {
                     tracing::warn!(instance = %instance.address, "{message}");
                 }
                 if state.is_upgraded.get() && !instance.is_arbiter {
+                    let _linked = self.replica.catalog_lease.record_link(&instance.address);
                     let link = self.raft_lease.clone().guard(Box::new(link));
                     if let Err(error) = self.server.serve(instance.holder(), link, state.is_member.clone()).await {
                         tracing::debug!(instance = %instance.address, %error, "a catalog lease link has ended");
@@ -256,7 +283,10 @@ impl CatalogLeader {
         let (router, cluster_id) = (&self.replica.router, active_core(&self.core)?.cluster_id().await.ok()?);
         let mut members: Vec<_> = self.replica.group().members().present().cloned().collect();
         members.sort_by_key(|member| member.id != router.id);
+        let (sets, (host, _)) = (active_core(&self.core)?.replica_sets(), split_address(&instance.address));
+        let is_hosted = |address: &str| shard_number(address).is_some() && split_address(address).0 == host;
         let offer = LeaseOffer {
+            shards: sets.iter().flat_map(|set| &set.instances).filter(|other| is_hosted(&other.address)).count(),
             cluster_id,
             cluster_name: router.cluster_name.clone(),
             replica_set: instance.replica_set.clone(),

@@ -52,7 +52,11 @@ impl Identity {
 
     /// Reads the file `INSTANCE`.
     pub(crate) fn read(dir: &DataDir) -> Result<Self, Error> {
-        let file = dir.path.join("INSTANCE");
+        Self::read_in(&dir.path)
+    }
+
+    pub(crate) fn read_in(directory: &Path) -> Result<Self, Error> {
+        let file = directory.join("INSTANCE");
         let text =
             std::fs::read(&file).map_err(|error| Error::failed(format!("cannot read {}", file.display()), error))?;
         serde_json::from_slice(&text).map_err(|error| Error::failed(format!("{} is damaged", file.display()), error))

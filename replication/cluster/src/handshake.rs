@@ -27,10 +27,13 @@ use crate::catalog_lease::LeaseOffer;
 use crate::credentials::Credentials;
 use crate::directory::BackupPart;
 use crate::frames::{self, HANDSHAKE_BYTES_MAX, Kind};
+use crate::hosted::{ShardRequest, split_address};
 use crate::status::Status;
 
 /// The version of the peer protocol.
 const PROTOCOL: u32 = 1;
+/// The version of a connection to a hosted member. An earlier release refuses it instead of answering in its place.
+const HOSTED_PROTOCOL: u32 = 2;
 /// Time limit for connecting, and for each step of the authentication.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// An instance whose clock differs by more is rejected. Replication does not depend on wall clocks, but `now()` does.
@@ -73,6 +76,12 @@ pub(crate) struct Hello {
     /// Whether the sender can load a snapshot with history.
     #[serde(default)]
     pub(crate) reads_history: bool,
+    /// The part of the receiver's address after the slash, if it runs inside the listening instance.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) hosted: Option<String>,
+    /// The ID of a Raft group, if the connection is for its arbiter that the receiver hosts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) arbiter_of: Option<String>,
     /// Replaces `request`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) service: Option<Service>,
@@ -176,6 +185,12 @@ pub(crate) enum Service {
     PluginCalls,
     /// The plans and rows of a distributed query, for the worker with this number.
     QueryWorker(u64),
+    /// A change to the placement of arbiters or leaders.
+    Balancer(crate::balancer::Order),
+    /// Gives a replica set one shard per core.
+    CreateShards(ShardRequest),
+    /// A follower's load and events.
+    LoadReports,
 }
 
 /// The arguments of `cairn tier`.
@@ -335,6 +350,7 @@ pub(crate) async fn dial(
     (cluster, from): (Option<&str>, u64),
     request: Request,
 ) -> Result<(TcpTransport, Answer), HandshakeError> {
+    let (address, arbiter_of) = crate::hosted_arbiter::split_address(address);
     let lost = |reason: std::io::Error| {
         HandshakeError::Lost(match reason.kind() {
             std::io::ErrorKind::ConnectionRefused => not_listening(address),
@@ -352,13 +368,14 @@ pub(crate) async fn dial(
             "handshake with {address} timed out: it hangs, requires TLS, or is not a Cairn instance"
         ))
     };
-    let connected = timeout(HANDSHAKE_TIMEOUT, TcpStream::connect(address)).await;
+    let (host, hosted) = split_address(address);
+    let connected = timeout(HANDSHAKE_TIMEOUT, TcpStream::connect(host)).await;
     let tcp = connected.map_err(|_| lost(std::io::ErrorKind::TimedOut.into()))?.map_err(lost)?;
     tune(&tcp).map_err(lost)?;
     let mut stream = match &credentials.tls {
         None => TcpTransport::Open(tcp),
         Some(tls) => {
-            let encrypted = timeout(HANDSHAKE_TIMEOUT, tls.connect(tcp, address)).await.map_err(|_| silent())?;
+            let encrypted = timeout(HANDSHAKE_TIMEOUT, tls.connect(tcp, host)).await.map_err(|_| silent())?;
             encrypted.map_err(|error| HandshakeError::Lost(format!("TLS handshake with {address} failed: {error}")))?
         }
     };
@@ -379,7 +396,8 @@ pub(crate) async fn dial(
     let cluster = cluster.map(str::to_owned);
     let clock = SystemClock::new().wall_micros();
     let hello = Hello {
-        protocol: PROTOCOL,
+        protocol: if hosted.is_some() { HOSTED_PROTOCOL } else { PROTOCOL },
+        hosted: hosted.map(str::to_owned),
         cluster,
         from,
         address: credentials.address.clone(),
@@ -392,6 +410,7 @@ pub(crate) async fn dial(
         key_format: Some(cairn_sql_session::KEY_FORMAT),
         enforces_constraints: true,
         reads_history: true,
+        arbiter_of: arbiter_of.map(str::to_owned),
         service: credentials.service.clone(),
         request,
         clock,
@@ -445,7 +464,7 @@ impl Incoming {
         let hello = received.await.ok().flatten()?;
         let expected = credentials.secret.prove("connects", &[challenge.as_bytes(), hello.nonce.as_bytes()]);
         let rejection = match () {
-            () if hello.protocol != PROTOCOL => {
+            () if hello.protocol != hello.hosted.as_ref().map_or(PROTOCOL, |_| HOSTED_PROTOCOL) => {
                 let reason = format!("the instance supports peer protocol version {PROTOCOL}, not {}", hello.protocol);
                 Some(Answer::Refused(reason))
             }

@@ -34,8 +34,9 @@
 //! 3. Replication: `replica`, `lease`, `deposed`, `snapshot`, `follower_reads`.
 //! 4. Clients: `router`, `endpoint`, `accepted`, `forwarded`, `access`, `access_sync`. A standalone server also uses
 //!    `endpoint`, `access` and `remote`.
-//! 5. Tiers: `placement`, `remote`, `connector`, `watched`, `gateway`, `catalog_lease`.
-//! 6. Administration: `command` (client side), `operations` (server side), `status`, `recover`.
+//! 5. Tiers: `placement`, `remote`, `connector`, `watched`, `gateway`, `catalog_lease`, `hosted`.
+//! 6. Administration: `command` (client side), `operations` (server side), `status`, `recover`, `balancer`,
+//!    `hosted_arbiter`.
 //! 7. The server side of `cairn-backup`: `wal_sender`, `backup_points`.
 
 mod accepted;
@@ -43,12 +44,14 @@ mod access;
 mod access_sync;
 mod audit;
 pub mod backup_points;
+mod balancer;
 mod bootstrap;
 mod catalog_lease;
 pub mod certificates;
 mod command;
 mod connector;
 mod credentials;
+mod default_shards;
 mod deposed;
 mod directory;
 mod endpoint;
@@ -58,8 +61,12 @@ mod forwarded;
 pub mod frames;
 mod gateway;
 pub mod handshake;
+#[doc(hidden)]
+pub mod hosted;
+mod hosted_arbiter;
 mod leader_lookup;
 mod lease;
+mod load_reports;
 mod member;
 mod node;
 mod operations;
@@ -93,6 +100,8 @@ pub use error::{BoxError, Error};
 pub use gateway::serve_tier_clients;
 pub use leader_lookup::ask;
 pub use lease::{Guarded, Lease, SharedLease};
+#[doc(hidden)]
+pub use load_reports::report_load;
 pub use member::{Membership, RestartNeeded, Running};
 pub use node::{Leading, LocalNode, LocalStorage};
 pub use placement::remote_set_views;

@@ -24,6 +24,8 @@ use crate::bootstrap::{self, Admission, Fetched, existing_member, fetch_snapshot
 use crate::credentials::Credentials;
 use crate::directory::{self, BackupPart, Identity};
 use crate::handshake::{HandshakeError, InstanceInfo, Placement, Request, dial};
+use crate::hosted::shard_number;
+use crate::hosted_arbiter::HostedArbiters;
 use crate::node::LocalStorage;
 use crate::peer_listener::PeerListener;
 use crate::replica::{Recovered, Replica, ReplicaParts};
@@ -42,9 +44,16 @@ pub struct Membership {
     identity: Identity,
     credentials: Credentials,
     own: InstanceInfo,
-    listener: TcpListener,
+    listener: Listener,
     /// See [`PeerListener::database`].
     database: Option<Vec<String>>,
+}
+
+/// The source of a member's peer connections.
+enum Listener {
+    Port(TcpListener),
+    /// The host of the shard with this number.
+    Host(u32),
 }
 
 /// A started member. The node must drive the replica and poll the supervisor.
@@ -75,7 +84,10 @@ impl Membership {
             secret::make(config)?;
         }
         let credentials = Credentials::read(config)?;
-        let listener = listen(config, &credentials).await?;
+        let listener = match shard_number(config.peer_address()) {
+            Some(number) => Listener::Host(number),
+            None => Listener::Port(listen(config, &credentials).await?),
+        };
         let mut own = describe_self(config, client_address, &listener)?;
         if is_new {
             own.brings = BackupPart::read(&dir.path)?;
@@ -83,13 +95,15 @@ impl Membership {
         if is_new
             && config.founds_cluster()
             && !directory::has_data(dir)
-            && let Some(member) = existing_member(&listener, &credentials, &config.cluster_name).await
+            && let Listener::Port(listener) = &listener
+            && let Some(member) = existing_member(listener, &credentials, &config.cluster_name).await
         {
             let message = "the data directory is empty, but a cluster lists this address: joining as a new instance";
             tracing::warn!(%member, "{message}");
             config.peers = vec![member];
         }
         let configured_peers = config.peers.clone();
+        crate::default_shards::configure(config, is_new);
         let identity = match is_new {
             true => enter(config, dir, storage, &mut own, &credentials).await?,
             false => Identity::read(dir)?,
@@ -230,9 +244,19 @@ impl Membership {
             database,
             packets: sender,
             placement_lock: tokio::sync::Mutex::default(),
+            arbiters: HostedArbiters::open(&replica.config, &credentials, &own.peer, dir)?,
+            kept_term: Default::default(),
+            hosted_lock: tokio::sync::Mutex::default(),
         });
+        if peers.database.is_none() {
+            tokio::task::spawn_local(peers.clone().maintain_hosted_shards());
+        }
+        tokio::task::spawn_local(peers.clone().balance());
         // The listener also runs during a shutdown, for the leadership transfer. It ends with the node's runtime.
-        tokio::task::spawn_local(peers.listen(listener));
+        match listener {
+            Listener::Port(listener) => drop(tokio::task::spawn_local(peers.listen(listener))),
+            Listener::Host(number) => drop(tokio::task::spawn_local(peers.listen_as_shard(number))),
+        }
         let own = own.member(identity.id, identity.name.clone());
         let staging = directory::snapshot_dir(dir);
         let supervisor = Supervisor { replica: replica.clone(), identity, credentials, own, storage, staging };
@@ -283,7 +307,8 @@ async fn listen(config: &Config, credentials: &Credentials) -> Result<TcpListene
     TcpListener::bind(resolved.collect::<Vec<_>>().as_slice()).await.map_err(|error| Error::failed(&context, error))
 }
 
-fn describe_self(config: &Config, client_address: String, listener: &TcpListener) -> Result<InstanceInfo, Error> {
+fn peer_address(config: &Config, listener: &Listener) -> Result<String, Error> {
+    let Listener::Port(listener) = listener else { return Ok(config.peer_address().to_owned()) };
     let own = listener.local_addr()?;
     let host = config.iproto_listen.rsplit_once(':').map_or(config.iproto_listen.as_str(), |(host, _)| host);
     let peer = config.iproto_advertise.clone().unwrap_or_else(|| format!("{host}:{}", own.port()));
@@ -292,6 +317,11 @@ fn describe_self(config: &Config, client_address: String, listener: &TcpListener
             "other instances cannot connect to {peer}: specify a reachable address with --iproto-advertise"
         )));
     }
+    Ok(peer)
+}
+
+fn describe_self(config: &Config, client_address: String, listener: &Listener) -> Result<InstanceInfo, Error> {
+    let peer = peer_address(config, listener)?;
     Ok(InstanceInfo {
         cluster_name: config.cluster_name.clone(),
         // Without a name, the cluster assigns one.
@@ -356,7 +386,7 @@ impl Supervisor {
         let (config, identity) = (&self.replica.config, &self.identity);
         let mut peers = config.peers.clone();
         peers.retain(|peer| peer != config.peer_address());
-        if peers.is_empty() {
+        if peers.is_empty() && shard_number(&self.own.peer).is_none() {
             return None;
         }
         let mut refusal = None;

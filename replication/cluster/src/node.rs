@@ -58,6 +58,12 @@ pub trait LocalNode {
         Ok(())
     }
 
+    /// Returns the channels between the node and its hosted shards. By default it can host none.
+    #[doc(hidden)]
+    fn shard_routes(&self) -> Option<Arc<crate::hosted::ShardRoutes>> {
+        None
+    }
+
     /// Opens a shard over the node's engines, which contain all commits up to `start`.
     fn open_shard(&self, log: Box<dyn CommitLog>, start: Persisted) -> Shard;
 

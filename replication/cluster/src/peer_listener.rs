@@ -19,6 +19,7 @@ use crate::directory::Identity;
 use crate::error::{BoxError, Refusal};
 use crate::frames::{self, Kind};
 use crate::handshake::{Answer, Hello, Incoming, InstanceInfo, Request, Service};
+use crate::hosted_arbiter::{HostedArbiters, is_hosted};
 use crate::operations::would_lose_majority;
 use crate::replica::Replica;
 use crate::status::Status;
@@ -42,6 +43,11 @@ pub(crate) struct PeerListener {
     pub(crate) packets: mpsc::Sender<Packet>,
     /// Serializes the placement of new instances in tiers.
     pub(crate) placement_lock: tokio::sync::Mutex<()>,
+    pub(crate) arbiters: HostedArbiters,
+    /// The term for which an operator has made this instance the leader.
+    pub(crate) kept_term: std::cell::Cell<Option<u64>>,
+    /// Serializes the membership changes of hosted shards.
+    pub(crate) hosted_lock: tokio::sync::Mutex<()>,
 }
 
 impl PeerListener {
@@ -65,6 +71,17 @@ impl PeerListener {
         // This fails only if the connection is already closed, which the handshake detects.
         let _ = crate::handshake::tune(&stream);
         let Some(mut incoming) = Incoming::accept(stream, &self.credentials).await else { return };
+        match incoming.hello.hosted.take() {
+            Some(name) => self.route_to_shard(&name, incoming).await,
+            None => self.dispatch(incoming).await,
+        }
+    }
+
+    /// Serves an authenticated connection to this member.
+    pub(crate) async fn dispatch(&self, mut incoming: Incoming) {
+        if incoming.hello.arbiter_of.is_some() {
+            return self.arbiters.serve(incoming).await;
+        }
         let from = incoming.hello.from;
         if let Some(reason) = self.refusal(&incoming) {
             let answer = match self.database.as_ref().filter(|_| self.is_foreign(&incoming.hello)) {
@@ -77,12 +94,22 @@ impl PeerListener {
         }
         if let Some(service) = incoming.hello.service.take() {
             return match service {
+                Service::LoadReports => crate::load_reports::receive(&self.replica, incoming).await,
                 Service::Sessions => accepted::serve_instance(&self.replica, incoming).await,
                 Service::FollowerSession(set) => follower_reads::serve_participant(&self.replica, &set, incoming).await,
                 Service::QueryWorker(worker) => {
                     incoming.answer(Answer::Welcome).await;
                     self.replica.node.serve_query_worker(worker, incoming.stream);
                 }
+                Service::CreateShards(request) => {
+                    let answer = match &self.database {
+                        Some(known) => self.towards_database(known),
+                        None if !self.replica.leads() => self.redirect(),
+                        None => self.create_shards(request).await.unwrap_or_else(Answer::Refused),
+                    };
+                    incoming.answer(answer).await;
+                }
+                Service::Balancer(order) => incoming.answer(self.obey(order).await).await,
                 Service::PluginCalls => {
                     incoming.answer(Answer::Welcome).await;
                     self.replica.node.serve_plugin_calls(Box::new(incoming.stream));
@@ -196,6 +223,9 @@ impl PeerListener {
                     tracing::debug!(%reason, "stopped sending backup points");
                 }
             }
+            Request::Join(newcomer) if newcomer.arbiter && is_hosted(&newcomer.peer) => {
+                incoming.answer(self.join(newcomer).await.unwrap_or_else(Answer::Refused)).await;
+            }
             Request::Join(newcomer) => {
                 let answer = self.admit(newcomer).await;
                 let answer = answer.unwrap_or_else(Answer::Refused);
@@ -214,7 +244,7 @@ impl PeerListener {
                 incoming.answer(self.transfer_leadership(transfer).await.unwrap_or_else(Answer::Refused)).await;
             }
             Request::Expel(name) => {
-                let answer = self.expel_instance(&name).await;
+                let answer = self.expel_with_shards(&name).await;
                 incoming.answer(answer.unwrap_or_else(Answer::Refused)).await;
             }
             Request::Tier(tier) => {
@@ -276,7 +306,7 @@ impl PeerListener {
             return Some(reason);
         }
         let expelled = self.replica.group().members().is_expelled(incoming.hello.from);
-        expelled.then(|| "this instance was expelled: start it with an empty directory to join again".to_owned())
+        expelled.then(|| crate::hosted::EXPELLED.to_owned())
     }
 
     fn redirect(&self) -> Answer {
@@ -319,7 +349,9 @@ impl PeerListener {
         let mut status = Status::of(&self.replica.group(), &self.identity.cluster_name);
         status.number.clone_from(&self.identity.cluster);
         status.reporter.clone_from(&self.identity.name);
+        status.hosts_shards = true;
         status.is_closed = self.replica.core().is_none();
+        status.keeps_leader = self.kept_term.get() == Some(status.term);
         status.join_addresses = self.database.as_ref().map(|known| {
             let coordinators = self.replica.router.gateways.addresses();
             coordinators.into_iter().chain(known.iter().cloned()).collect()
@@ -329,7 +361,7 @@ impl PeerListener {
 
     /// Returns the leader's status. `with_tiers` is false when another replica set asks, because two databases may name
     /// each other in `cluster.tiers`.
-    async fn status(&self, with_tiers: bool) -> Status {
+    pub(crate) async fn status(&self, with_tiers: bool) -> Status {
         let mut status = self.local_status();
         if let Some(core) = self.replica.core() {
             status.notes.extend(core.rebalancing_notes());
@@ -341,6 +373,9 @@ impl PeerListener {
                 };
                 status.sets = placement::statuses(&self.replica.tiers, &core).await;
                 status.sets.retain(|set| !is_retired(set));
+                if self.balances() {
+                    status.notes.extend(status.layout_notes());
+                }
             }
         }
         status
@@ -349,7 +384,7 @@ impl PeerListener {
     /// Adds a new member to the Raft group, and assigns its ID and name.
     pub(crate) async fn join(&self, newcomer: InstanceInfo) -> Result<Answer, Refusal> {
         self.check_name(&newcomer)?;
-        if newcomer.arbiter && self.database.is_some() {
+        if newcomer.arbiter && !is_hosted(&newcomer.peer) && self.database.is_some() {
             return Err("an arbiter can join only the primary replica set".to_owned());
         }
         // A member that rejoins from the same address with an empty directory has lost its data.

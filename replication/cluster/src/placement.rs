@@ -15,6 +15,7 @@ use crate::connector::Connector;
 use crate::directory::BackupPart;
 use crate::error::Refusal;
 use crate::handshake::{Answer, InstanceInfo, Placement, Request, TierRequest};
+use crate::hosted::{hosted_number, shard_number};
 use crate::peer_listener::PeerListener;
 use crate::remote::RemoteSets;
 use crate::status::{Status, probe};
@@ -45,12 +46,18 @@ impl PeerListener {
 
     /// Adds a new instance to this replica set, or places it in a replica set of its tier. An unknown tier is refused.
     pub(crate) async fn admit(&self, newcomer: InstanceInfo) -> Result<Answer, Refusal> {
+        if self.database.is_none() && shard_number(&newcomer.peer).is_some() {
+            return self.place_shard(&newcomer).await;
+        }
         let (tier, config) = (&newcomer.tier, &self.replica.config);
         let has_member = |arbiter: bool| {
             self.replica.group().members().present().any(|member| member.tier == *tier && member.arbiter == arbiter)
         };
         if (config.has_arbiters_in(tier) || has_member(true)) && !newcomer.arbiter {
             return Err(format!("tier {tier} consists of arbiters, but the joining instance is not configured as one"));
+        }
+        if let Some(core) = self.core_if_sharded(&newcomer).await {
+            return self.admit_to_default_tier(&core, newcomer).await;
         }
         // Only the catalog knows all tiers. A leader may need a new member of its own tier to open it.
         let core = match *tier != config.tier && !newcomer.arbiter || self.configured_factor(tier).is_some() {
@@ -82,6 +89,27 @@ impl PeerListener {
         Err(self.unknown_tier(core.as_deref(), tier))
     }
 
+    /// Sends a hosted shard to the replica set that lists it.
+    async fn place_shard(&self, newcomer: &InstanceInfo) -> Result<Answer, Refusal> {
+        let Some(core) = self.open_core().await else { return Ok(TOO_EARLY) };
+        let sets = core.replica_sets();
+        let set = sets.iter().find(|set| set.addresses().contains(&newcomer.peer));
+        let set = set.ok_or_else(|| format!("no replica set has a shard at {}", newcomer.peer))?;
+        let name = set.name();
+        if let Some(part) = &newcomer.brings
+            && (part.cluster != name || part.database != core.cluster_id().await.map_err(error_text)?)
+        {
+            return Err(format!("the shard's directory does not belong to replica set {name} of this database"));
+        }
+        let member = set.instances.iter().find(|member| member.address == newcomer.peer);
+        Ok(Answer::Placed(Placement {
+            cluster_name: format!("{}.{}", self.identity.cluster_name, name.replace('/', ".")),
+            name: member.map(|member| member.name.clone()).unwrap_or_default(),
+            copies: set.copies,
+            others: self.peers_to_join(&core, &name, newcomer).await?,
+        }))
+    }
+
     fn unknown_tier(&self, core: Option<&Core>, tier: &str) -> String {
         let config = &self.replica.config;
         if config.tiers.iter().any(|(set, _)| set.split('/').next() == Some(tier)) {
@@ -102,13 +130,13 @@ impl PeerListener {
 
     /// Returns a tier's replication factor: from `cairn tier`, else the configuration, else its newest replica set.
     /// Returns `None` if there is no such tier besides that of the primary replica set.
-    fn replication_factor_of(&self, core: &Core, tier: &str) -> Option<u32> {
+    pub(crate) fn replication_factor_of(&self, core: &Core, tier: &str) -> Option<u32> {
         let of_newest_set = || core.replica_sets().iter().rfind(|set| set.tier == tier).map(|set| set.copies);
         core.tier_replication_factor(tier).or_else(|| self.configured_factor(tier)).or_else(of_newest_set)
     }
 
     /// Assigns a new instance of another tier to a replica set.
-    async fn place(&self, core: &Core, newcomer: &InstanceInfo, copies: u32) -> Result<Answer, Refusal> {
+    pub(crate) async fn place(&self, core: &Core, newcomer: &InstanceInfo, copies: u32) -> Result<Answer, Refusal> {
         self.check_name(newcomer)?;
         let _guard = self.placement_lock.lock().await;
         if let Err(reason) = self.check_founders(core, newcomer).await {
@@ -149,7 +177,7 @@ impl PeerListener {
     }
 
     /// Checks that no instance at another address has this name, in any replica set. Commands find instances by name.
-    fn check_name_is_free(&self, core: &Core, name: &str, newcomer: &InstanceInfo) -> Result<(), Refusal> {
+    pub(crate) fn check_name_is_free(&self, core: &Core, name: &str, newcomer: &InstanceInfo) -> Result<(), Refusal> {
         let is_member = self.replica.group().members().named(name).is_some_and(|member| member.peer != newcomer.peer);
         let sets = core.replica_sets();
         let mut placed = sets.iter().flat_map(|set| &set.instances);
@@ -163,7 +191,7 @@ impl PeerListener {
     /// replacement.
     ///
     /// The test is whether an address accepts connections. An instance that is still starting or copying data does,
-    /// although its leader reports it as offline.
+    /// although its leader reports it as offline. An instance that renews its catalog lease needs no test.
     async fn replaceable_instances(&self, core: &Core, tier: &str) -> Result<Vec<String>, Refusal> {
         let sets = core.replica_sets();
         let check = |address: String| {
@@ -173,8 +201,10 @@ impl PeerListener {
             })
         };
         let candidates = sets.iter().filter(|set| set.tier == tier && set.instances.len() > 1 && !set.leaves);
+        let candidates = candidates.filter(|set| hosted_number(set).is_none());
+        let is_silent = |address: &String| !self.replica.catalog_lease.is_linked(address);
         let checks: Vec<(&ReplicaSet, Vec<_>)> =
-            candidates.map(|set| (set, set.addresses().into_iter().map(check).collect())).collect();
+            candidates.map(|set| (set, set.addresses().into_iter().filter(is_silent).map(check).collect())).collect();
         let mut replaceable = Vec::new();
         for (set, checks) in checks {
             let mut down = Vec::new();
@@ -200,7 +230,7 @@ impl PeerListener {
             return Ok(());
         }
         let is_open = |set: &&ReplicaSet| set.tier == newcomer.tier && !set.is_complete() && !set.leaves;
-        for set in sets.iter().filter(is_open).filter(|set| set.instances.len() == 1) {
+        for set in sets.iter().filter(is_open).filter(|set| set.instances.len() == 1 && hosted_number(set).is_none()) {
             let status = ask_any(self.connector()?, &set.addresses(), ANSWER_TIMEOUT, || Request::Status).await;
             status.map_err(|reason| {
                 format!("the first instance of replica set {} is not running yet ({reason})", set.name())
@@ -260,10 +290,18 @@ impl PeerListener {
             ));
         }
         let Some(core) = self.open_core().await else { return Ok(TOO_EARLY) };
+        if name == crate::hosted::TIER
+            && core.replica_sets().iter().any(|it| it.tier == name && hosted_number(it).is_some())
+        {
+            return Err(format!("tier {name} follows the primary replica set: use `cairn replication-factor`"));
+        }
         let own = self.replica.group().members().replication_factor() as u32;
         let wanted = request.copies.or_else(|| self.replication_factor_of(&core, &name)).unwrap_or(own);
         if !(1..=REPLICATION_FACTOR_MAX).contains(&wanted) {
             return Err(format!("the replication factor must be between 1 and {REPLICATION_FACTOR_MAX}"));
+        }
+        if name == cairn_config::DEFAULT_SHARDS && !crate::default_shards::is_enabled(&core) {
+            return self.shard_default_tier(&core, wanted).await;
         }
         core.define_tier(&name, wanted, request.keeps_rows).await.map_err(error_text)?;
         let connector = self.connector()?;

@@ -17,10 +17,30 @@ use cairn_wal::{Place, Record, Resume, Wal};
 use crate::Error;
 use crate::directory::{self, Identity};
 use crate::handshake::random;
+use crate::hosted::shard_directories;
 use crate::storage::wal_options;
 
 /// Describes the instance's log and the consequences of a recovery. With `force`, also performs it.
 pub fn recover(config: &Config, force: bool) -> Result<String, Error> {
+    let shards = shard_directories(&config.data_dir)?.into_iter().filter(|shard| shard.tier.is_some());
+    let shards = shards.map(|shard| Config { data_dir: shard.path, ..config.clone() });
+    let groups = Vec::from_iter(std::iter::once(config.clone()).chain(shards));
+    // Nothing changes unless every group can be recovered.
+    let reports = groups.iter().map(|group| recover_group(group, false)).collect::<Result<Vec<_>, _>>()?;
+    let mut text = reports.join("\n\n");
+    if groups.len() > 1 {
+        text +=
+            "\n\nEach per-core shard loses its own last commits, so a transaction across shards may survive in part.";
+    }
+    if !force {
+        return Ok(text + "\n\nNothing was changed. Copy the directory, then run this again with --force.");
+    }
+    groups.iter().try_for_each(|group| recover_group(group, true).map(drop))?;
+    let name = Identity::read_in(&config.data_dir)?.name;
+    Ok(format!("{text}\n\nDone: {name} is the only instance of a new cluster. Start it with cairn run."))
+}
+
+fn recover_group(config: &Config, force: bool) -> Result<String, Error> {
     let path = config.data_dir.display();
     if !config.data_dir.join("FORMAT").exists() {
         return Err(Error::Directory(format!("{path} is not a data directory")));
@@ -55,9 +75,8 @@ pub fn recover(config: &Config, force: bool) -> Result<String, Error> {
     if history.members().is_expelled(identity.id) {
         return Err(Error::Directory(format!("{} was expelled: recover another instance", identity.name)));
     }
-    let mut text = describe(&identity, &history);
+    let text = describe(&identity, &history);
     if !force {
-        text += "\n\nNothing was changed. Copy the directory, then run this again with --force.";
         return Ok(text);
     }
     // The ID changes first. After a crash here, the instance waits in vain for its old peers and can be recovered
@@ -71,7 +90,6 @@ pub fn recover(config: &Config, force: bool) -> Result<String, Error> {
     let from = note.check()?.from;
     note.write(Noted { synced: wal.synced(), from })
         .map_err(|error| Error::failed("cannot record the synced position of the WAL", error))?;
-    let _ = write!(text, "\n\nDone: {} is the only instance of a new cluster. Start it with cairn run.", identity.name);
     Ok(text)
 }
 

@@ -368,6 +368,15 @@ impl Core {
         replica_sets::register_restored_instance(&self.inner, set, copies, new).await
     }
 
+    /// Changes the list of replica sets in one transaction.
+    #[doc(hidden)]
+    pub async fn update_replica_sets<T>(
+        &self,
+        change: impl FnOnce(&mut Vec<ReplicaSet>) -> Result<T, SqlError>,
+    ) -> Result<T, SqlError> {
+        replica_sets::update_replica_sets(&self.inner, change).await
+    }
+
     /// Renames the instance at `address`, which has been placed and has not started yet.
     pub async fn rename_instance(&self, address: &str, name: &str) -> Result<(), SqlError> {
         replica_sets::rename_instance(&self.inner, address, name).await

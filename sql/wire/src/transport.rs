@@ -29,7 +29,8 @@ impl TcpTransport {
     }
 
     /// Registers the socket with this thread's runtime. The TLS state is not affected.
-    pub(crate) fn join_runtime(&mut self) {
+    #[doc(hidden)]
+    pub fn join_runtime(&mut self) {
         let tcp = match self {
             Self::Open(tcp) => tcp,
             Self::Sealed(tls) => tls.get_mut().0,

@@ -101,8 +101,6 @@ fn a_start_that_could_lose_rows_is_refused() {
         error
     };
     assert!(refusal(&mut server, "instance.durability", ["os", "sync"]).contains("instance.durability must be sync"));
-    let error = refusal(&mut server, "cluster.default_replication_factor", ["2", "1"]);
-    assert!(error.contains("which a cluster member cannot have"), "{error}");
     let (second, aside) = (server.data().join("cores/2"), server.data().join("aside"));
     std::fs::rename(&second, &aside).expect("moved");
     assert!(server.refused().contains("cores/2 is missing"));

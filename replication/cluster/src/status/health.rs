@@ -76,6 +76,10 @@ impl Status {
         let offline = self.offline();
         let (running, voters) = self.voters();
         let (code, message) = match () {
+            () if self.is_awaited && self.tier() == crate::hosted::TIER => (
+                "awaiting_restore",
+                "its rows are not restored yet: restart the backup's main directory with --shard-per-core.".to_owned(),
+            ),
             () if self.is_awaited => (
                 "awaiting_restore",
                 "its rows are not restored yet: start an instance on its directory from the backup, with --tier and \
@@ -124,7 +128,9 @@ impl Status {
         let mut remedy =
             format!("start more instances with --peer{}.", if has_domains { ", in other failure domains" } else { "" });
         let Some((tier, _)) = self.cluster.split_once('/').filter(|_| !self.is_external) else { return remedy };
-        remedy += &format!(" They need --tier {tier}.");
+        if tier != cairn_config::DEFAULT_SHARDS {
+            remedy += &format!(" They need --tier {tier}.");
+        }
         let needs_replica =
             |set: &&Self| set.tier() == tier && !set.holds_no_rows && set.replicas_online() < set.copies_wanted;
         if self.holds_no_rows {

@@ -3,6 +3,7 @@
 //! `probe` collects it when no leader is elected, `health` assesses it, and `report` formats it.
 
 mod health;
+pub(crate) mod layout;
 pub(crate) mod probe;
 mod report;
 
@@ -13,6 +14,7 @@ use cairn_sql_session::{
 use serde::{Deserialize, Serialize};
 
 pub use self::health::Health;
+use crate::hosted_arbiter::is_hosted;
 
 /// Placeholder for a value that only an unreachable instance could report.
 const UNKNOWN: &str = "?";
@@ -47,9 +49,15 @@ pub struct Status {
     /// The leader cannot serve clients yet.
     #[serde(default)]
     pub(crate) is_closed: bool,
+    /// An operator has chosen the leader, so the balancer does not move it.
+    #[serde(default)]
+    pub(crate) keeps_leader: bool,
     /// The name of the instance that reported this.
     #[serde(default)]
     pub(crate) reporter: String,
+    /// The reporter's release can run and reach hosted shards.
+    #[serde(default)]
+    pub(crate) hosts_shards: bool,
     /// The term of entry `last`.
     #[serde(default)]
     last_term: u64,
@@ -208,7 +216,7 @@ impl Status {
         leads.map(|leader| leader.address.as_str())
     }
 
-    /// Converts the status for the system views.
+    /// Converts the status for the system views, which omit hosted arbiters.
     pub(crate) fn now(self) -> ReplicaSetOverview {
         let instance = |instance: Instance| InstanceOverview {
             number: instance.number,
@@ -223,7 +231,7 @@ impl Status {
             failure_domain: instance.failure_domain,
             matched: instance.matched,
         };
-        let instances = self.instances.into_iter().map(instance).collect();
+        let instances = self.instances.into_iter().filter(|one| !is_hosted(&one.address)).map(instance).collect();
         let Self { term, copies_wanted, last, holdings, .. } = self;
         ReplicaSetOverview {
             group_id: self.number,
@@ -261,7 +269,7 @@ impl Status {
     }
 
     /// Returns the number of online voters that store rows.
-    fn replicas_online(&self) -> usize {
+    pub(crate) fn replicas_online(&self) -> usize {
         self.instances.iter().filter(|instance| instance.votes && !instance.arbiter && instance.online).count()
     }
 

@@ -140,7 +140,8 @@ struct Resolver {
 
 impl Resolver {
     fn client(&self, url: &Url) -> Option<Box<dyn WorkerChannel>> {
-        let (address, id): (String, u64) = (url.authority().to_owned(), url.path().strip_prefix('/')?.parse().ok()?);
+        let (shard, id) = url.path().rsplit_once('/')?;
+        let (address, id): (String, u64) = (format!("{}{shard}", url.authority()), id.parse().ok()?);
         if let Some((_, worker)) = self.own.as_ref().filter(|(own, _)| *own == id) {
             return Some(Box::new(LocalChannel(worker.upgrade()?)));
         }

@@ -72,7 +72,15 @@ pub async fn place_instance_replacing(
         core.in_catalog_transaction(|shard, txn| replica_sets::set_keeps_rows(shard, txn, tier, configured.keeps_rows))
             .await?;
     }
-    update_replica_sets(core, |sets| Ok(replica_sets::place_replacing(sets, tier, copies, new, down))).await
+    update_replica_sets(core, |sets| {
+        // A hosted shard, at `HOST:PORT/N`, gets its members from its hosts. Placement skips it like a set that leaves.
+        let leaves = Vec::from_iter(sets.iter().map(|set| set.leaves));
+        sets.iter_mut().for_each(|set| set.leaves |= set.instances.first().is_some_and(|it| it.address.contains('/')));
+        let assignment = replica_sets::place_replacing(sets, tier, copies, new, down);
+        sets.iter_mut().zip(leaves).for_each(|(set, leaves)| set.leaves = leaves);
+        Ok(assignment)
+    })
+    .await
 }
 
 /// Renames the instance at `address`, which has been placed and has not started yet.
@@ -178,7 +186,9 @@ pub(crate) fn out_of_band_sender(core: &Rc<Core>, replica_set: &Arc<str>) -> Out
     })
 }
 
-async fn update_replica_sets<T>(
+/// Changes the list of replica sets in one transaction.
+#[doc(hidden)]
+pub async fn update_replica_sets<T>(
     core: &Core,
     change: impl FnOnce(&mut Vec<ReplicaSet>) -> Result<T, SqlError>,
 ) -> Result<T, SqlError> {

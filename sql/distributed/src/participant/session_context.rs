@@ -19,7 +19,7 @@ use cairn_sql_types::user::Form;
 pub(crate) fn may_be_shadowed(backend: &Backend, tables: &[Arc<Table>], text: &str) -> bool {
     let is_external = |set: &Arc<str>| {
         let mut configured = backend.core.config.far_tiers.iter().flat_map(|tier| &tier.clusters);
-        configured.any(|(name, _)| name == set) && !backend.core.services.has_shard(set)
+        configured.any(|(name, _)| name == set) && !backend.core.coordinators_reach(set)
     };
     if !tables.iter().flat_map(|table| &table.clusters).any(is_external) {
         return false;

@@ -48,6 +48,10 @@ impl Topology {
     ) -> Result<Self, CatalogError> {
         let (formed, named) = (replica_sets::read(shard, txn)?, replica_sets::read_tiers(shard, txn)?);
         let mut tiers = config.far_tiers.clone();
+        // The per-core shards of a server that has founded a cluster are in both.
+        for tier in &mut tiers {
+            tier.clusters.retain(|(name, _)| formed.iter().all(|set| set.name() != **name));
+        }
         // The catalog supplies the setting for tiers that this instance's configuration lacks.
         for name in replica_sets::read_tiers_without_rows(shard, txn)? {
             if tiers.iter().all(|tier| tier.name != name) && formed.iter().any(|set| set.tier == name) {
