@@ -113,10 +113,10 @@ impl Session {
             self.postpone_reader_visit();
             return false;
         }
-        ReaderVisit::prepare(&self.backend.core) && self.has_observed_only_durable_commits()
-    }
-
-    fn has_observed_only_durable_commits(&mut self) -> bool {
+        if !ReaderVisit::prepare(&self.backend.core) {
+            return false;
+        }
+        // The session must have observed only durable commits.
         let (newest, durable) =
             self.backend.core.with_shard(|shard| (shard.newest_index(), shard.durable_point().index));
         // The session's own commit follows all that it has observed.
