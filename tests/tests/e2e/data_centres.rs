@@ -1,0 +1,170 @@
+//! Hosted arbiters and the spreading of leaders, with the manual's recipes for data centres.
+
+use std::time::{Duration, Instant};
+
+use cairn_tests::{Cluster, eventually};
+use serde_json::Value;
+
+/// The rows of one write, which are enough to reach every replica set.
+const BATCH: usize = 40;
+
+/// A cluster with a distributed table.
+struct Deployment {
+    cluster: Cluster,
+    acknowledged: usize,
+}
+
+fn list(value: &Value) -> &[Value] {
+    value.as_array().map(Vec::as_slice).unwrap_or_default()
+}
+
+/// Returns the data centres of the online members that have a role, in the order of their replica sets.
+fn centres(sets: &[Value], role: &str) -> String {
+    let members = sets.iter().flat_map(|set| list(&set["instances"]));
+    let found = members.filter(|member| member["role"] == role && member["online"] == true);
+    found.map(|member| member["failure_domain"]["dc"].as_str().unwrap_or("?")).collect()
+}
+
+impl Deployment {
+    /// Starts an instance for each tier and data centre. The table is in the tier of the last one.
+    fn start(factor: usize, instances: &[(&str, &str)]) -> Self {
+        let mut own = Self { cluster: Cluster::default(), acknowledged: 0 };
+        instances.iter().for_each(|(tier, centre)| own.add(factor, tier, centre));
+        let tier = if matches!(instances.last(), Some(("hot", _))) { "in tier hot" } else { "" };
+        own.until_redundant();
+        own.run(0, &format!("create table if not exists t (id int primary key, pad text) distributed by (id) {tier}"));
+        own.write(0);
+        own
+    }
+
+    fn add(&mut self, factor: usize, tier: &str, centre: &str) {
+        let mut instance = self.cluster.another(factor);
+        instance.set_parameter("instance.tier", tier);
+        instance.set_parameter("instance.cores", "1");
+        if tier == "default" {
+            instance.set_parameter("cluster.tier.default.sharded", "true");
+            instance.set_parameter("cluster.tier.hot.replication_factor", &factor.to_string());
+        }
+        if !centre.is_empty() {
+            instance.set_parameter("instance.failure_domain", &format!("dc={centre}"));
+        }
+        self.cluster.admit(instance);
+    }
+
+    /// Waits until the cluster is healthy and its replica sets satisfy a condition, and returns them.
+    fn until(&self, what: &str, holds: impl Fn(&[Value]) -> bool) -> Vec<Value> {
+        let mut status = Value::Null;
+        eventually(120, what, || {
+            std::thread::sleep(Duration::from_millis(400));
+            status = serde_json::from_str(&self.cluster.ask(0, &["status", "--json"]).unwrap_or_default())
+                .unwrap_or_default();
+            status["state"] == "healthy"
+                && list(&status["rebalancing"]).is_empty()
+                && holds(list(&status["replicasets"]))
+        });
+        list(&status["replicasets"]).to_vec()
+    }
+
+    fn until_redundant(&self) {
+        let votes = |set: &Value| list(&set["instances"]).iter().map(|member| member["voter"] == true).eq([true; 3]);
+        self.until("each replica set has three voters", |sets| sets.len() > 1 && sets.iter().all(votes));
+    }
+
+    /// Repeats a statement until it succeeds.
+    fn run(&self, instance: usize, text: &str) -> String {
+        let mut answer = None;
+        eventually(120, text, || {
+            answer = self.cluster.connect(instance).query(text).inspect_err(|failure| println!("{failure}")).ok();
+            answer.is_some()
+        });
+        answer.unwrap_or_default().text()
+    }
+
+    /// Writes to every replica set, and checks that no earlier write is lost.
+    fn write(&mut self, instance: usize) {
+        let (first, last, began) = (self.acknowledged + 1, self.acknowledged + BATCH, Instant::now());
+        self.run(instance, &format!("insert into t select generate_series({first}, {last}) on conflict do nothing"));
+        println!("a write through instance {instance} took {:?}", began.elapsed());
+        self.acknowledged = last;
+        assert_eq!(self.run(instance, "select count(*) from t"), last.to_string());
+    }
+
+    fn kill(&mut self, instances: &[usize]) {
+        instances.iter().for_each(|at| self.cluster.instances[*at].kill());
+    }
+
+    fn restart(&mut self, instances: &[usize]) {
+        instances.iter().for_each(|at| self.cluster.instances[*at].restart().expect("the instance restarts"));
+    }
+
+    /// Writes through `survivor` while some instances are down.
+    fn survive(&mut self, lost: &[usize], survivor: usize) {
+        self.kill(lost);
+        self.write(survivor);
+        self.restart(lost);
+        self.until_redundant();
+    }
+
+    fn hosted(&self, instance: usize) -> usize {
+        std::fs::read_dir(self.cluster.instances[instance].data().join("arbiters")).map_or(0, Iterator::count)
+    }
+}
+
+#[test]
+fn two_data_centres_and_an_arbiter_survive_the_loss_of_either() {
+    let mut own = Deployment::start(2, &[("default", "a"), ("default", "b"), ("hot", "a"), ("hot", "b")]);
+    own.cluster.until("start an instance with --tier arbiter in another dc");
+    own.add(2, "arbiter", "c");
+    own.until("the arbiters move to the third data centre", |sets| centres(sets, "arbiter") == "cc");
+    eventually(60, "expelled arbiters delete their logs", || (0..5).map(|at| own.hosted(at)).eq([0, 0, 0, 0, 1]));
+    own.until("the leaders are apart", |sets| ["ab", "ba"].contains(&centres(sets, "leader").as_str()));
+
+    // Only the arbiter's log, compacted and recovered, can give these rows to the other data centre.
+    own.kill(&[1, 3]);
+    own.write(0);
+    own.run(0, "update t set pad = repeat('x', 60000)");
+    own.kill(&[0, 2, 4]);
+    own.restart(&[4, 1, 3]);
+    own.write(3);
+    assert_eq!(own.run(3, "select count(pad) from t"), (2 * BATCH).to_string());
+    own.restart(&[0, 2]);
+    own.until("the leaders are apart again", |sets| ["ab", "ba"].contains(&centres(sets, "leader").as_str()));
+}
+
+#[test]
+#[ignore = "make data-centres"]
+fn four_instances_survive_the_loss_of_any() {
+    let mut own = Deployment::start(2, &[("default", ""); 4]);
+    (0..4).for_each(|lost| own.survive(&[lost], 3 - lost));
+}
+
+#[test]
+#[ignore = "make data-centres"]
+fn three_data_centres_survive_the_loss_of_any() {
+    let mut own = Deployment::start(3, &["a", "b", "c", "a", "b", "c"].map(|centre| ("default", centre)));
+    for lost in 0..3 {
+        own.survive(&[lost, lost + 3], (lost + 1) % 3);
+        own.until("the leaders are spread", |sets| {
+            let leaders = centres(sets, "leader");
+            leaders.chars().all(|centre| leaders.matches(centre).count() == 1)
+        });
+    }
+}
+
+#[test]
+#[ignore = "make data-centres"]
+fn a_lost_arbiter_is_replaced_and_a_chosen_leader_stays() {
+    let mut own =
+        Deployment::start(2, &[("default", "a"), ("default", "b"), ("arbiter", "c"), ("hot", "a"), ("hot", "b")]);
+    let sets = own.until("the leaders are apart", |sets| ["ab", "ba"].contains(&centres(sets, "leader").as_str()));
+    let crowded = if centres(&sets[..1], "leader") == "a" { "hot_1_1" } else { "hot_1_2" };
+    own.cluster.ask(0, &["transfer-leadership", crowded]).expect("the follower takes over");
+    own.kill(&[2]);
+    own.write(0);
+    std::fs::remove_dir_all(own.cluster.instances[2].data().join("arbiters")).expect("it has hosted an arbiter");
+    own.restart(&[2]);
+    eventually(120, "it hosts a new arbiter", || own.hosted(2) == 1);
+    // The replacement takes more rounds of the balancer than a transfer would.
+    assert_eq!(own.until("the new arbiter votes", |sets| centres(sets, "arbiter") == "cc")[1]["leader"], crowded);
+    own.survive(&[0, 3], 4);
+}
