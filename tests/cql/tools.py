@@ -1,5 +1,6 @@
 """cqlsh and the Python driver's object mapper."""
 
+import logging
 import os
 import subprocess
 import sys
@@ -12,10 +13,12 @@ from cassandra.cqlengine.models import Model
 from cassandra.cqlengine.query import BatchQuery, LWTException
 from cassandra.cqlengine.usertype import UserType
 from checks import check, equal, main
-from common import HOST, PORT, REPLICATION, connect, eventually, run, sql
+from common import HOST, PORT, connect, eventually, run, sql
 
 # The checks may run twice on one cluster.
 KEYSPACE = f"tools{os.getpid()}"
+# COPY TO asks only the instances that the driver takes for a range's replicas, and one instance may be down.
+REPLICATION = "replication = {'class': 'SimpleStrategy', 'replication_factor': 3}"
 
 
 def cqlsh(home: str, script: str) -> str:
@@ -70,6 +73,7 @@ def the_mapper_creates_changes_and_queries_a_model() -> None:
     os.environ["CQLENG_ALLOW_SCHEMA_MANAGEMENT"] = "1"
     connection.setup([HOST], KEYSPACE, port=PORT, connect_timeout=60, control_connection_timeout=60)
     connection.get_session().default_timeout = 120
+    connection.get_cluster().max_schema_agreement_wait = 120
     management.create_keyspace_simple(KEYSPACE, 1)
     management.sync_table(Post)
     management.sync_table(Post)
@@ -85,6 +89,9 @@ def the_mapper_creates_changes_and_queries_a_model() -> None:
     equal([(post.title, post.motto) for post in Post.objects(blog="b")], [("two", "m"), ("one", "m")])
     found = Post.get(title="one")
     equal((found.author.name, found.tags, found.votes), ("a", {"y"}, {"u": 1, "w": 2}))
+    # For a removed map key, `save` omits the clustering key, which Cassandra refuses too. This form has it.
+    Post.objects(blog="b", id=found.id).update(votes__remove={"u"})
+    equal(Post.get(title="one").votes, {"w": 2})
     found.delete()
     equal(Post.objects.count(), 1)
     management.drop_table(Post)
@@ -98,4 +105,6 @@ def drivers_learn_of_sql_ddl() -> None:
     equal(run(session, "SELECT count(*) FROM late"), [(0,)])
 
 
+# The driver only logs a failed refresh of its schema.
+logging.basicConfig()
 main("tools")

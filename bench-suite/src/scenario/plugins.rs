@@ -50,13 +50,20 @@ pub(super) fn measure(options: &Options, directory: &Path) -> Result<(), BenchEr
         command.args(["-M", "prepared", "-T", "3", "-f"]).arg(&script);
         command
     };
-    let (mut client, mut component) = (Vec::new(), Vec::new());
+    let micros_per_read = |sql: String| {
+        let begun = Instant::now();
+        query(&server, &sql).map(|_| begun.elapsed().as_secs_f64() * 1e6 / f64::from(READS))
+    };
+    let (mut client, mut component, mut plpgsql) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
         client.push(1e6 / summary(&mut reader())?.tps);
-        let begun = Instant::now();
-        query(&server, &format!("select probe('read_many', '{READS}')"))?;
-        component.push(begun.elapsed().as_secs_f64() * 1e6 / f64::from(READS));
+        component.push(micros_per_read(format!("select probe('read_many', '{READS}')"))?);
+        plpgsql.push(micros_per_read(format!(
+            "do $$ declare a bigint; b text;
+             begin for i in 1..{READS} loop select * into a, b from kv where k = i % 1000; end loop; end $$"
+        ))?);
     }
+    println!("read by key: {:.1} us from PL/pgSQL", median(&plpgsql));
     let (client, component) = (median(&client), median(&component));
     println!(
         "read by key: {component:.1} us from a component, {client:.1} us from a client, ratio {:.2}",

@@ -8,6 +8,7 @@ mod libraries;
 mod lifecycle;
 mod limits;
 mod packages;
+mod shards;
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
