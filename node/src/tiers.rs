@@ -17,7 +17,10 @@ use crate::ticker::Ticker;
 /// Returns the tiers that the configuration names. In `cluster.tiers`, `hot/1` and `hot/2` are two replica sets of tier
 /// `hot`. Replica sets that form by placement are not included: the catalog lists them.
 pub(crate) fn of(config: &Config) -> Vec<RemoteTier> {
-    let keeps_rows = |name: &str| config.own_tiers.iter().any(|tier| tier.name == name && tier.keeps_rows);
+    // The catalog decides when the shards of the default tier receive rows.
+    let keeps_rows = |name: &str| {
+        name != cairn_config::DEFAULT_SHARDS && config.own_tiers.iter().any(|tier| tier.name == name && tier.keeps_rows)
+    };
     let own = |(name, _): (&str, u32)| RemoteTier { keeps_rows: keeps_rows(name), ..RemoteTier::named(name) };
     let mut tiers: Vec<RemoteTier> = config.other_tiers().map(own).collect();
     for (set, _) in &config.tiers {

@@ -122,6 +122,9 @@ enum Command {
         /// Whether the tier may store tables. If not, its instances only accept clients. A new tier defaults to true.
         #[arg(long, value_name = "true|false")]
         rows: Option<bool>,
+        /// For the tier default: let instances beyond the replication factor form replica sets. This cannot be undone.
+        #[arg(long, value_name = "true", value_parser = ["true"], conflicts_with = "rows")]
+        sharded: Option<String>,
     },
     /// Sets a replica set's rebalancing weight.
     Weight {
@@ -543,7 +546,9 @@ fn execute(
             return peer.send(&cluster::Command::Expel(instance.or(instance_uuid).unwrap_or_default()));
         }
         Command::ReplicationFactor { peer, factor } => return peer.send(&cluster::Command::ReplicationFactor(factor)),
-        Command::Tier { peer, name, replication_factor, rows } => {
+        Command::Tier { peer, name, replication_factor, rows, sharded } => {
+            // Every other tier is always sharded.
+            let name = if sharded.is_some() && name == "default" { config::DEFAULT_SHARDS.to_owned() } else { name };
             let request = TierRequest { name, copies: replication_factor, keeps_rows: rows };
             return peer.send(&cluster::Command::Tier(request));
         }

@@ -235,7 +235,8 @@ fn members(primary: &ReplicaSetOverview, others: &[ReplicaSetOverview]) -> Vec<M
     for (set, is_primary) in std::iter::once((primary, true)).chain(others.iter().map(|set| (set, false))) {
         let replica_set = set.name.clone().filter(|_| !is_primary);
         for own in set.instances.iter().filter(|own| !own.arbiter && (is_primary || !own.peer.is_empty())) {
-            let tier = replica_set.as_deref().and_then(|name| name.split('/').next()).unwrap_or(&own.tier);
+            let tier = replica_set.as_deref().and_then(|name| name.split('/').next());
+            let tier = tier.filter(|tier| *tier != cairn_sql_binder::RemoteTier::DEFAULT_SHARDS).unwrap_or(&own.tier);
             let instance = Instance { name: own.name.clone(), tier: tier.to_owned(), is_leader: own.role == "leader" };
             members.push(Member {
                 address: (!is_primary || !instance.is_leader).then(|| own.peer.clone()),

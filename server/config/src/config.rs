@@ -462,7 +462,7 @@ impl Config {
     pub fn wants_cluster(&self) -> bool {
         self.replication_factor > 1
             || !self.peers.is_empty()
-            || self.own_tiers.iter().any(|tier| tier.name != self.tier)
+            || self.own_tiers.iter().any(|tier| tier.name != self.tier && !tier.is_disabled())
     }
 
     /// Returns whether this instance is an arbiter, which votes and stores no rows.
@@ -478,7 +478,10 @@ impl Config {
     /// Returns the configured tiers other than this instance's own and those of arbiters, with their replication
     /// factors.
     pub fn other_tiers(&self) -> impl Iterator<Item = (&str, u32)> {
-        let others = self.own_tiers.iter().filter(|tier| tier.name != self.tier && !tier.is_of_arbiters());
+        let others = self
+            .own_tiers
+            .iter()
+            .filter(|tier| tier.name != self.tier && !tier.is_of_arbiters() && !tier.is_disabled());
         others.map(|tier| (tier.name.as_str(), tier.copies.unwrap_or(self.replication_factor)))
     }
 

@@ -42,6 +42,8 @@ pub use config::{
 };
 pub use keys::{REPLICATION_FACTOR_MAX, WEIGHT_MAX, name as checked_name, with_default_host};
 pub use ldap::{Ldap, LdapServer};
+#[doc(hidden)]
+pub use tier::DEFAULT_SHARDS;
 pub use tier::Tier;
 pub use users::User;
 pub use yaml::parse as parse_yaml;

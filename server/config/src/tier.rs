@@ -8,6 +8,8 @@ use crate::yaml;
 pub(crate) const PATH: &str = "cluster.tier";
 /// The default name of the tier whose instances vote and store no rows.
 pub(crate) const ARBITER: &str = "arbiter";
+/// The tier in which `default` is sharded. `cluster.tier.default.sharded` is stored as its `keeps_rows`.
+pub const DEFAULT_SHARDS: &str = "default_shards";
 /// The number of buckets of a sharded table, which are the unit of rebalancing.
 const BUCKETS: u32 = 3_000;
 
@@ -25,6 +27,11 @@ pub struct Tier {
 }
 
 impl Tier {
+    /// Returns whether the entry only records `cluster.tier.default.sharded: false`.
+    pub(crate) fn is_disabled(&self) -> bool {
+        self.name == DEFAULT_SHARDS && !self.keeps_rows
+    }
+
     /// Returns whether its instances are arbiters, which vote in the primary replica set and store no rows.
     pub(crate) fn is_of_arbiters(&self) -> bool {
         self.votes && !self.keeps_rows
@@ -45,7 +52,7 @@ pub(crate) fn assign(config: &mut Config, path: &str, value: &str) -> Result<(),
         return all.iter().try_for_each(|one| assign(config, &one.key, &one.value));
     }
     let (tier, setting) = path.rsplit_once('.').map_or((path, ""), |(tier, setting)| (tier, setting));
-    let tier = name(tier)?;
+    let tier = name(if path == "default.sharded" { DEFAULT_SHARDS } else { tier })?;
     let at = config.own_tiers.iter().position(|known| known.name == tier).unwrap_or_else(|| {
         config.own_tiers.push(Tier { name: tier, copies: None, keeps_rows: true, votes: false });
         config.own_tiers.len() - 1
@@ -62,6 +69,8 @@ pub(crate) fn assign(config: &mut Config, path: &str, value: &str) -> Result<(),
             }
             _ => Err(format!("must be {BUCKETS}, or 0 for a tier without rows")),
         },
+        "sharded" if path == "default.sharded" => boolean(value).map(|is_on| config.own_tiers[at].keeps_rows = is_on),
+        "sharded" => Err("applies only to the tier default, because other tiers are always sharded".to_owned()),
         "can_vote" => boolean(value).map(|votes| config.own_tiers[at].votes = votes),
         _ => Err("a tier has replication_factor, bucket_count and can_vote".to_owned()),
     }

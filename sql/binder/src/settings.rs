@@ -25,6 +25,10 @@ pub struct RemoteTier {
 }
 
 impl RemoteTier {
+    /// The tier in which `default` is sharded. A table that names it and has no replica sets is due to move there.
+    #[doc(hidden)]
+    pub const DEFAULT_SHARDS: &'static str = "default_shards";
+
     /// Creates a tier that may store tables and has no replica sets yet.
     pub fn named(name: &str) -> Self {
         Self { name: name.to_owned(), clusters: Vec::new(), keeps_rows: true }

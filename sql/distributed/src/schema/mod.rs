@@ -1,5 +1,6 @@
 //! Distributed DDL, table migration and rebalancing.
 
+pub(crate) mod default_shards;
 mod global_references;
 pub(crate) mod migration;
 pub(crate) mod misplaced;
@@ -10,5 +11,6 @@ pub mod propagate;
 mod range_move;
 pub mod rebalancer;
 pub(crate) mod redistribute;
+mod row_transfer;
 pub(crate) mod set_engine;
 pub(crate) mod set_tier;

@@ -168,7 +168,11 @@ pub fn rebalancing(core: &Core) -> Vec<Rebalancing> {
     let databases = core.databases.borrow();
     for ((database, table), record) in core.remote_state.get().rebalancer.records.borrow().iter() {
         let table = databases.get(database).and_then(|database| database.catalog().table(*table).cloned());
-        if record.error.is_some() && table.is_some_and(|table| table.clusters.is_empty()) {
+        if record.error.is_some()
+            && table.is_some_and(|table| {
+                table.clusters.is_empty() && table.tier.as_deref() != Some(RemoteTier::DEFAULT_SHARDS)
+            })
+        {
             let failed = TableMove { error: record.error.clone(), ..TableMove::default() };
             by_tier.entry(core.config.tier.clone()).or_default().push(failed);
         }
@@ -240,7 +244,8 @@ fn planned_move(table: &Table, tier: &RemoteTier, record: &Record) -> Option<Tab
     let buckets = |sets: &[Arc<str>], sizes: Vec<u16>| -> Vec<_> { sets.iter().cloned().zip(sizes).collect() };
     match &table.spread {
         None => {
-            let must_move = tier.weight(table.clusters.first()?) == 0 && tier.clusters.iter().any(|set| set.1 > 0);
+            let must_move = super::default_shards::is_due(table, tier)
+                || tier.weight(table.clusters.first()?) == 0 && tier.clusters.iter().any(|set| set.1 > 0);
             must_move.then(|| TableMove { has_started: record.is_copying, ..TableMove::default() })
         }
         Some(BucketPlacement { moving: Some(moving), .. }) => {

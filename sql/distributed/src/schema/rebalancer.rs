@@ -41,8 +41,8 @@ use crate::participant::replica_sets;
 use crate::query::partial;
 use crate::query::results::BinaryValue;
 use crate::schema::partitions::{tree_of, with_rows};
-use crate::schema::range_move::{estimate_rows_to_move, has_collatable_key, move_next_range};
-use crate::schema::{global_references, migration, misplaced, progress, propagate, set_tier};
+use crate::schema::range_move::{estimate_rows_to_move, has_collatable_key, move_next_range, on_moving_sets};
+use crate::schema::{default_shards, global_references, migration, misplaced, progress, propagate, set_tier};
 use crate::state::CoreStateExt;
 use crate::transaction::snapshot_placement::{ClosedGate, wait_for_snapshot_readers};
 use crate::transaction::{coordinator, deadlock};
@@ -74,6 +74,8 @@ enum Step {
     Begin(Vec<Arc<Table>>, Vec<Arc<str>>, BucketMap),
     /// Drop the tables from the replica set at this position, which has none of their rows.
     Leave(Vec<Arc<Table>>, usize),
+    /// Move a table from the primary replica set to the shards of the default tier.
+    Shard(Arc<Table>),
     /// Move an unsharded table to this replica set.
     MoveUnsharded(Arc<Table>, Arc<str>),
     /// Create a replica of a global table on this replica set.
@@ -96,9 +98,10 @@ impl Step {
         match self {
             Self::Move(tables) | Self::Begin(tables, ..) | Self::Leave(tables, _) => tables,
             Self::DelegateKeys(tables) => tables,
-            Self::MoveUnsharded(table, _) | Self::AddReplica(table, _) | Self::DropReplicas(table, _) => {
-                std::slice::from_ref(table)
-            }
+            Self::Shard(table)
+            | Self::MoveUnsharded(table, _)
+            | Self::AddReplica(table, _)
+            | Self::DropReplicas(table, _) => std::slice::from_ref(table),
         }
     }
 
@@ -146,6 +149,9 @@ impl Step {
             }
             None
         };
+        let is_due =
+            |table: &&Arc<Table>| tiers.iter().any(|tier| default_shards::is_due(table, tier)) && !is_skipped(table);
+        let whole = whole.or_else(|| catalog.tables().find(is_due).cloned().map(Self::Shard));
         let delegation = || global_references::next_to_delegate(catalog, except).map(Self::DelegateKeys);
         groups.iter().find_map(step).or(whole).or_else(delegation)
     }
@@ -440,10 +446,11 @@ async fn apply_rebalance_step(
     let Some(step) = Step::next(&backend.catalog(), &backend.core.remote_tiers(), except) else { return Ok(None) };
     match step {
         Step::Move(tables) => {
-            ping_replica_sets(backend, &tables[0].clusters).await?;
-            estimate_rows_to_move(backend, &tables).await?;
+            let parts = on_moving_sets(&tables);
+            ping_replica_sets(backend, &parts[0].clusters).await?;
+            estimate_rows_to_move(backend, &parts).await?;
             lock_tables_for_rebalance(backend, &tables).await?;
-            coordinator::lock_remote_exclusive(backend, &tables, None).await?;
+            coordinator::lock_remote_exclusive(backend, &parts, None).await?;
             move_next_range(backend, &tables).await?;
         }
         Step::Begin(tables, replica_sets, shares) => {
@@ -470,6 +477,11 @@ async fn apply_rebalance_step(
             let change = async |backend: &mut Backend| update_placement(backend, &tables, without, &replica_sets).await;
             let drops = remove_tables_from_sets(backend, leaves, &tables, change).await?;
             return Ok(is_confirmed.then_some(drops));
+        }
+        Step::Shard(table) => {
+            core.remote_state.get().rebalancer.record_copying(database, std::slice::from_ref(&table));
+            backend.settings.set("lock_timeout", Some(CUTOVER_LOCK_TIMEOUT), true)?;
+            Box::pin(default_shards::shard_table(backend, &table)).await?;
         }
         Step::MoveUnsharded(table, replica_set) => {
             // The commit drops the table from its old replica set, so no snapshot may need it by then.

@@ -146,6 +146,8 @@ fn table_shell(binder: &mut Binder<'_>, syntax: &CreateTableSyntax) -> Result<Cr
     let is_far = |name: &&Name| is_remote_tier(binder, &name.text);
     let temporary = schema.is_temporary_schema();
     let tier = syntax.tier.as_ref().filter(|name| !(temporary && is_far(name)));
+    // `place_table` decides on this tier, so that any server can load a dump that names it.
+    let tier = tier.filter(|name| &*name.text != crate::settings::RemoteTier::DEFAULT_SHARDS);
     let tier = tier.map(|name| resolve_tier(binder, name)).transpose()?;
     let options = bind_storage_parameters(binder, &syntax.options, true)?;
     Ok(CreateTable {

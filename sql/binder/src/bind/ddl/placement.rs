@@ -21,6 +21,21 @@ pub(super) fn place_table(
     syntax: &CreateTableSyntax,
     table: &mut CreateTable,
 ) -> Result<(), SqlError> {
+    let is_wanted = table.tier.is_none() && (syntax.tier.is_some() || asks_for_shards(syntax.distribution.as_ref()));
+    if let (Some(is_open), Distribution::By(key)) = (default_shards(binder), &table.distribution)
+        && is_wanted
+        && !table.exists
+        && !table.schema.is_temporary_schema()
+    {
+        let types = Vec::from_iter(key.iter().map(|column| table.columns[*column].ty.id));
+        let has_row_type =
+            table.columns.iter().any(|own| binder.catalog.needs_relation(own.domain.unwrap_or(own.ty.id)));
+        table.tier = Some(RemoteTier::DEFAULT_SHARDS.to_owned());
+        if is_open && !types.is_empty() && !has_row_type {
+            (table.clusters, table.spread) = replica_sets_for(binder, RemoteTier::DEFAULT_SHARDS, Some(&types[..]));
+        }
+        return Ok(());
+    }
     choose_replica_sets(binder, syntax, table)?;
     if table.exists || table.spread.is_some() || !asks_for_shards(syntax.distribution.as_ref()) {
         return Ok(());
@@ -35,6 +50,12 @@ pub(super) fn place_table(
         notice_unsharded(binder, table.schema, &table.name, table.tier.as_deref(), syntax.distribution.as_ref());
     }
     Ok(())
+}
+
+/// Returns `None` unless the default tier is sharded, and otherwise whether its shards accept rows yet.
+fn default_shards(binder: &Binder<'_>) -> Option<bool> {
+    let tier = binder.settings.far_tiers.iter().find(|far| far.name == RemoteTier::DEFAULT_SHARDS)?;
+    Some(tier.keeps_rows && !tier.clusters.is_empty())
 }
 
 /// Places a partitioned table, or a partition, which follows its parent. `syntax` includes the default clauses.
@@ -163,7 +184,15 @@ pub(super) fn set_tier(
     if table.partition_of().is_some() {
         return Err(placed_partition(&table.name));
     }
-    let known = if tier.text.is_empty() { String::from(&*binder.settings.tier) } else { resolve_tier(binder, tier)? };
+    let is_default =
+        tier.text.is_empty() || [&*binder.settings.tier, RemoteTier::DEFAULT_SHARDS].contains(&&*tier.text);
+    let is_open = default_shards(binder)
+        .filter(|_| is_default && asks_for_shards(distribution) || &*tier.text == RemoteTier::DEFAULT_SHARDS);
+    let known = match is_open {
+        Some(_) => RemoteTier::DEFAULT_SHARDS.to_owned(),
+        None if is_default && *tier.text != *binder.settings.tier => binder.settings.tier.clone(),
+        None => resolve_tier(binder, tier)?,
+    };
     for (_, column) in table.live_columns().filter(|_| is_remote_tier(binder, &known)) {
         check_remote_column_type(binder, &column.name, column.declared().id)?;
     }
@@ -184,9 +213,10 @@ pub(super) fn set_tier(
     };
     let (clusters, shares) = match distribution {
         Some(DistributionSyntax::Globally) => (Vec::new(), None),
+        _ if is_open == Some(false) => (Vec::new(), None),
         _ => replica_sets_for(binder, &known, types.as_deref()),
     };
-    if shares.is_none() && asks_for_shards(distribution) {
+    if shares.is_none() && is_open != Some(false) && asks_for_shards(distribution) {
         notice_unsharded(binder, table.schema, &table.name, Some(&known), distribution);
     }
     let distribution = match distribution {
