@@ -84,11 +84,24 @@ impl Store {
         &self,
         session: &mut Session,
         mut conditions: Conditions,
-        tokens: RangeInclusive<i64>,
-        after: &[Datum],
+        mut tokens: RangeInclusive<i64>,
+        mut after: &[Datum],
         limit: usize,
     ) -> Result<Rows> {
         let (token, key) = self.token_order().expect("the table has a token index");
+        if !after.is_empty() && *tokens.start() < i64::MAX {
+            // The row comparison would read the rest of the partition. Only a collision of tokens needs it.
+            let mut passed = Conditions::default();
+            passed.compare(&token, "<=", TypeId::INT8, Datum::Int8(*tokens.start()));
+            let order = comma_list(self.fields[..after.len()].iter().map(|field| format!("{} DESC", field.name)));
+            let sql =
+                format!("SELECT {key} FROM {}{} ORDER BY {token} DESC, {order} LIMIT 1", self.name, passed.clause());
+            let last = self.run(session, sql, &passed.parameters).await?;
+            if last.first().is_none_or(|last| self.compare_keys(last, after).is_eq()) {
+                tokens = *tokens.start() + 1..=*tokens.end();
+                after = &[];
+            }
+        }
         let parameters = &mut conditions.parameters;
         let [first, last, limit] =
             [*tokens.start(), *tokens.end(), limit as i64].map(|own| parameters.add(TypeId::INT8, Datum::Int8(own)));
