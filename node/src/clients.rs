@@ -64,6 +64,12 @@ impl Clients {
         Self { route, plugin_agent: context.plugin_agent.clone(), statistics: context.statistics.clone() }
     }
 
+    /// Returns the statistics of the instance.
+    #[doc(hidden)]
+    pub fn statistics(&self) -> &Arc<CumulativeStatistics> {
+        &self.statistics
+    }
+
     /// Returns the agent that serves the HTTP requests of plugins.
     pub fn plugin_agent(&self) -> &Agent {
         &self.plugin_agent

@@ -43,6 +43,7 @@ mod counting_allocator;
 mod cql;
 mod embedded;
 mod engines;
+mod history;
 mod http;
 mod listener;
 mod memory_dump;

@@ -48,7 +48,8 @@ pub(crate) fn run(mut options: Options, dump: DumpOptions, linked: &[LinkedPlugi
         }
     }
     options.plugins = plugins::for_node(&config, packages);
-    trace::start(&config)?;
+    let (event_layer, events) = crate::history::event_channel();
+    trace::start(&config, event_layer)?;
     listener::warn_if_open(&config);
     process::raise_file_limit();
     process::check_limits(config.vinyl_cache.saturating_add(config.vinyl_write_buffer))?;
@@ -60,6 +61,7 @@ pub(crate) fn run(mut options: Options, dump: DumpOptions, linked: &[LinkedPlugi
         if is_new_port {
             client_port::store(&config, tcp.local_addr()?.port())?;
         }
+        crate::history::start(&config, &clients, events)?;
         let startup = config.clone();
         let serving = inbox.serve_until(clients.clone(), serve(config, tcp, protocols, clients.clone()));
         prepare_and_serve(&startup, &dump, clients, serving).await

@@ -4,17 +4,21 @@ use std::io::{self, Write};
 
 use cairn_config::{Config, TraceFormat};
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+
+use crate::history::EventLayer;
 
 /// Installs the global tracing subscriber.
-pub(crate) fn start(config: &Config) -> Result<(), String> {
+pub(crate) fn start(config: &Config, events: EventLayer) -> Result<(), String> {
     let filter = EnvFilter::try_new(&config.trace_level)
         .map_err(|error| format!("bad value \"{}\" for instance.log.level: {error}", config.trace_level))?;
     let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| LogWriter).with_target(false);
     // A line that cannot be written is dropped. Reporting that failure on standard error would panic.
     let builder = builder.log_internal_errors(false);
     let started = match config.trace_format {
-        TraceFormat::Plain => builder.with_ansi(false).try_init(),
-        TraceFormat::Json => builder.json().try_init(),
+        TraceFormat::Plain => builder.with_ansi(false).finish().with(events).try_init(),
+        TraceFormat::Json => builder.json().finish().with(events).try_init(),
     };
     started.map_err(|error| error.to_string())
 }

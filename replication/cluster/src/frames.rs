@@ -35,7 +35,7 @@ pub enum Kind {
     Behind = 5,
     /// The start of a snapshot: its timestamp and Raft state.
     Base = 6,
-    /// A batch of a snapshot's rows.
+    /// A batch of a snapshot's rows, or a follower's load report (JSON).
     Rows = 7,
     /// The end of a snapshot.
     End = 8,

@@ -76,6 +76,9 @@ pub(crate) struct Hello {
     /// Whether the sender can load a snapshot with history.
     #[serde(default)]
     pub(crate) reads_history: bool,
+    /// Whether the sender's release can run and reach hosted shards.
+    #[serde(default)]
+    pub(crate) hosts_shards: bool,
     /// The part of the receiver's address after the slash, if it runs inside the listening instance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) hosted: Option<String>,
@@ -409,6 +412,7 @@ pub(crate) async fn dial(
         reads_key_format_2: true,
         key_format: Some(cairn_sql_session::KEY_FORMAT),
         enforces_constraints: true,
+        hosts_shards: true,
         reads_history: true,
         arbiter_of: arbiter_of.map(str::to_owned),
         service: credentials.service.clone(),

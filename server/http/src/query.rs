@@ -18,6 +18,10 @@ use crate::{Request, Response, Router, json_response};
 /// Further requests wait.
 const RUNNING_MAX: usize = 32;
 const RESULT_BYTES_MAX: usize = 64 << 20;
+/// A request with `max_rows` gets no rows beyond this size. The margin is for the rest of the response.
+const TRUNCATED_BYTES_MAX: usize = RESULT_BYTES_MAX - (4 << 20);
+/// The longest JSON escape of one byte.
+const ESCAPE_BYTES_MAX: usize = 6;
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(1);
 /// A cancel request has no effect between two statements, so it is repeated at this interval.
 const CANCEL_INTERVAL: Duration = Duration::from_millis(50);
@@ -147,7 +151,7 @@ fn run_body(
     let mut session = sessions.take(request, credentials, query.database.clone())?;
     running.state().cancel = Some(session.connection.cancel_handle());
     let mut attempt = |connection: &mut Connection| -> Result<Vec<u8>> {
-        let mut writer = ResultWriter::default();
+        let mut writer = ResultWriter { max_rows: query.max_rows, ..ResultWriter::default() };
         writer.push(if query.is_batch { "{\"results\":[" } else { "" });
         for (position, statement) in query.statements.iter().enumerate() {
             *failed_at = query.is_batch.then_some(position);
@@ -180,11 +184,19 @@ fn text_bytes(row: &Row) -> usize {
 struct ResultWriter {
     json: Vec<u8>,
     types: UserTypes,
+    max_rows: Option<u64>,
 }
 
 impl ResultWriter {
     fn push(&mut self, json: &str) {
         self.json.extend_from_slice(json.as_bytes());
+    }
+
+    /// Returns whether a result that has `rows` rows is truncated before `next`.
+    fn omits(&self, rows: u64, next: &Row) -> bool {
+        self.max_rows.is_some_and(|max| {
+            rows >= max || self.json.len() + ESCAPE_BYTES_MAX * text_bytes(next) > TRUNCATED_BYTES_MAX
+        })
     }
 
     /// Runs a statement and appends its result.
@@ -197,10 +209,11 @@ impl ResultWriter {
         let cancel = connection.cancel_handle();
         let mut response = connection.run_text(&prepared, &bound.texts())?;
         let (mut encodings, mut tag, mut rows) = (None::<Vec<Encoding>>, CommandTag::default(), 0_u64);
-        let mut notices = Vec::new();
+        let (mut notices, mut omitted) = (Vec::new(), 0_u64);
         while let Some(event) = response.next_event()? {
             let mut unwritten = 0;
             match event {
+                Event::Row(row) if omitted > 0 || self.omits(rows, &row) => omitted += 1,
                 // Escaping could multiply the size of a row that is already too large.
                 Event::Row(row) if text_bytes(&row) > RESULT_BYTES_MAX => unwritten = text_bytes(&row),
                 Event::Columns(columns) => encodings = Some(self.start(&columns)),
@@ -234,7 +247,7 @@ impl ResultWriter {
         }
         self.push("],\"command\":");
         write_string(tag.command(), &mut self.json);
-        self.push(&format!(",\"row_count\":{}", tag.rows().unwrap_or(rows)));
+        self.push(&format!(",\"row_count\":{}", tag.rows().unwrap_or(rows + omitted)));
         self.json.extend_from_slice(&notices);
         self.push(if notices.is_empty() { "}" } else { "]}" });
         Ok(())

@@ -19,6 +19,7 @@ struct Body {
     database: Option<String>,
     isolation: Option<String>,
     as_of: Option<Value>,
+    max_rows: Option<u64>,
 }
 
 #[derive(Deserialize)]
@@ -54,6 +55,8 @@ pub(crate) struct Query<'a> {
     pub(crate) database: Option<String>,
     /// The statement that starts the request's transaction block, if it needs one.
     pub(crate) begin: Option<String>,
+    /// If set, each result is truncated to this many rows, or to fewer if they are large.
+    pub(crate) max_rows: Option<u64>,
 }
 
 impl<'a> Query<'a> {
@@ -89,7 +92,7 @@ impl<'a> Query<'a> {
             Some(as_of) => Some(begin_in_past(as_of)?),
             None => begin.map(str::to_owned),
         };
-        Ok(Self { statements, is_batch, database: body.database, begin })
+        Ok(Self { statements, is_batch, database: body.database, begin, max_rows: body.max_rows })
     }
 }
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_sql_binder::tree::{Query, Statement};
+use cairn_sql_catalog::cumulative::CallFlag;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::Client;
 use cairn_sql_exec::command_name::command_name;
@@ -154,6 +155,7 @@ async fn run_pushed_down(
     deadline: Option<Instant>,
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
+    backend.statistics.flag_shards(&backend.core, sets);
     let (text, values) = (prepared.text_as_bound(), results::encode_params(backend, prepared, params)?);
     let changes = prepared.query().is_none() || prepared.tables().iter().any(|used| used.write);
     let mut answer = RemoteResult::begin(prepared, options, client);
@@ -188,6 +190,7 @@ async fn run_scatter_gather(
     deadline: Option<Instant>,
     client: &mut impl Client,
 ) -> Result<Result<Completed, Rc<Prepared>>, Failure> {
+    backend.statistics.flag_shards(&backend.core, sets);
     if matches!(merge, MergePlan::Append) {
         return Ok(Ok(run_pushed_down(backend, sets, prepared, params, options, deadline, client).await?));
     }
@@ -229,6 +232,7 @@ async fn run_on_coordinator(
     deadline: Option<Instant>,
     client: &mut impl Client,
 ) -> Result<Result<Completed, Rc<Prepared>>, Failure> {
+    backend.statistics.flag(CallFlag::MovedRows);
     if locality::writes_remote_table(&whole) {
         insert::check_constants(backend, &whole, params)?;
     }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use cairn_sql_binder::tree::Statement;
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::cumulative::{
-    CoreStatistics, DatabaseCounter, DatabaseCounters, StatementCounters, StatementKey,
+    CallFlag, CoreStatistics, DatabaseCounter, DatabaseCounters, StatementCounters, StatementKey,
 };
 use cairn_sql_parser::{NormalizedQuery, redact_passwords};
 use cairn_sql_types::{SqlError, SqlState};
@@ -32,6 +32,8 @@ pub struct BackendStatistics {
     statement_end: i64,
     /// Whether that statement was the last of its message, and the session has not been idle since.
     is_end_current: Cell<bool>,
+    /// A bit for each [`CallFlag`] of the running statement.
+    flags: Cell<u8>,
     /// A statement and its row count, to be recorded when the next Sync has committed it.
     pub awaiting_commit: Option<(Rc<Prepared>, u64)>,
 }
@@ -42,7 +44,31 @@ pub(crate) type CachedEntry = RefCell<Option<(Oid, Arc<StatementCounters>)>>;
 impl BackendStatistics {
     pub(crate) fn new(core: &CoreStatistics, database: Oid) -> Self {
         let database = core.database(database);
-        Self { database, statement_end: 0, is_end_current: Cell::new(false), awaiting_commit: None }
+        Self {
+            database,
+            statement_end: 0,
+            is_end_current: Cell::new(false),
+            flags: Cell::new(0),
+            awaiting_commit: None,
+        }
+    }
+
+    /// Sets a flag of the running statement.
+    #[doc(hidden)]
+    #[inline]
+    pub fn flag(&self, flag: CallFlag) {
+        self.flags.set(self.flags.get() | (1 << flag as u8));
+    }
+
+    /// Records that a session on `core` sends the running statement to these shards.
+    #[doc(hidden)]
+    pub fn flag_shards(&self, core: &Core, shards: &[Arc<str>]) {
+        match shards {
+            [] => {}
+            [shard] if core.own_shard().is_some_and(|(own, _)| own == *shard) => {}
+            [_] => self.flag(CallFlag::OtherShard),
+            _ => self.flag(CallFlag::SeveralShards),
+        }
     }
 
     /// Counts a new session.
@@ -58,6 +84,7 @@ impl BackendStatistics {
 
     /// Counts an error that the client receives.
     pub fn count_error(&self, error: &SqlError) {
+        self.flags.set(0);
         self.database.add(DatabaseCounter::Errors, 1);
         match error.state() {
             SqlState::SERIALIZATION_FAILURE => self.database.add(DatabaseCounter::SerializationFailures, 1),
@@ -79,7 +106,13 @@ impl BackendStatistics {
 pub fn record_statement(backend: &mut Backend, prepared: &Prepared, text: &str, rows: u64, is_last: bool) -> u64 {
     let micros = end_interval(backend, is_last);
     backend.core.cumulative.latency().record(micros);
-    with_entry(backend, prepared, |entry| entry.record(micros, rows));
+    with_entry(backend, prepared, |entry| {
+        entry.record(micros, rows);
+        entry.record_flags(backend.statistics.flags.take());
+    });
+    if matches!(prepared.statement(), Some(Statement::Ddl(_))) && !backend.is_participant() {
+        record_ddl(&backend.core, &backend.activity, &prepared.text);
+    }
     if micros >= backend.settings.decoded().slow_statement_micros {
         log_slow_statement(&backend.activity, text, micros);
     }
@@ -90,6 +123,7 @@ pub fn record_statement(backend: &mut Backend, prepared: &Prepared, text: &str, 
 /// Returns the duration of this Execute.
 pub fn record_fetch(backend: &mut Backend, prepared: &Prepared, before: u64, rows: u64) -> u64 {
     let micros = end_interval(backend, false);
+    backend.statistics.flags.set(0);
     with_entry(backend, prepared, |entry| entry.extend(before, micros, rows));
     if micros >= backend.settings.decoded().slow_statement_micros {
         log_slow_statement(&backend.activity, &prepared.text, micros);
@@ -137,6 +171,13 @@ fn find_entry(core: &Core, database: Oid, prepared: &Prepared, role: Oid) -> Arc
     }
     let query = NormalizedQuery::new(text);
     statistics.statement(key(query.id()), || truncate(&query.text()).into())
+}
+
+#[cold]
+fn record_ddl(core: &Core, activity: &SessionActivity, text: &str) {
+    let text = redact_passwords(truncate(text).trim());
+    let message = format!("{} in {}: {text}", activity.user, activity.database_name);
+    core.cumulative.instance().record_event(core.now(), "ddl", &message);
 }
 
 #[cold]

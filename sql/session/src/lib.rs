@@ -56,6 +56,8 @@ pub use cairn_sql_catalog::cumulative::{
     CumulativeStatistics, Histogram, HistogramSnapshot, Metric, ShardCounter, ShardCounters, prometheus_text,
 };
 #[doc(hidden)]
+pub use cairn_sql_catalog::cumulative::{HistoryReport, LOAD_INTERVALS, load_between};
+#[doc(hidden)]
 pub use cairn_sql_catalog::index_keys::KEY_FORMAT;
 pub use cairn_sql_catalog::replica_sets::{JoiningInstance, Release, ReplicaSet, SetAssignment, SetInstance};
 pub use cairn_sql_catalog::restore::RestoredCluster;

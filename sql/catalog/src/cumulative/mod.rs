@@ -12,6 +12,8 @@
 
 mod counter;
 mod databases;
+mod history;
+mod load;
 mod metric;
 mod relations;
 mod samples;
@@ -23,6 +25,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 pub use counter::{Counters, Histogram, HistogramSnapshot};
 pub use databases::{DatabaseCounter, DatabaseCounters};
+pub(crate) use history::Content;
+#[doc(hidden)]
+pub use history::{HistoryReport, LOAD_INTERVALS};
+#[doc(hidden)]
+pub use load::load_between;
+pub(crate) use load::load_columns;
 pub use metric::{Metric, MetricKind, Sample, prometheus_text};
 pub use relations::{RelationCounter, RelationCounters, RelationCounts};
 #[doc(hidden)]
@@ -30,6 +38,9 @@ pub use samples::{ColumnSummary, SampledTable};
 #[doc(hidden)]
 pub use shards::ShardCounts;
 pub use shards::{ShardCounter, ShardCounters};
+pub(crate) use statements::CALL_FLAG_COLUMNS;
+#[doc(hidden)]
+pub use statements::CallFlag;
 pub use statements::{STATEMENTS_MAX, StatementCounters, StatementKey, StatementTotals};
 
 use self::counter::Slot;
@@ -52,6 +63,7 @@ pub struct CumulativeStatistics {
     statements: Mutex<Statements>,
     shards: Mutex<Shards>,
     samples: Mutex<Samples>,
+    history: Mutex<history::History>,
     id: std::sync::OnceLock<u64>,
     /// On the catalog leader: what the other instances have last reported.
     reported_shards: Mutex<Vec<ShardCounts>>,

@@ -6,8 +6,10 @@
 use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
+use serde::{Deserialize, Serialize};
 
-use super::counter::{Counters, PerCore};
+use super::counter::{Counters, Histogram, HistogramSnapshot, PerCore};
+use super::load::quantile;
 use super::{CoreStatistics, CumulativeStatistics, lock};
 use crate::schema::Oid;
 
@@ -27,6 +29,39 @@ const MAX_MICROS: usize = 5;
 /// The only value that another thread writes.
 const IS_REMOVED: usize = 6;
 
+/// A cost that an execution may have. `cairn_stat_statements` counts the calls with each.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CallFlag {
+    /// It waited for a lock, or restarted after a concurrent write.
+    Retried,
+    /// It was sent to one shard other than the session's.
+    OtherShard,
+    /// It was sent to several shards.
+    SeveralShards,
+    /// It could not be pushed down, so the coordinator fetched or routed rows.
+    MovedRows,
+    /// It committed a transaction in two phases.
+    TwoPhase,
+}
+
+/// The columns of `cairn_stat_statements`, in the order of [`CallFlag`].
+pub(crate) const CALL_FLAG_COLUMNS: [&str; 5] = ["retried", "other_shard", "several_shards", "moved_rows", "two_phase"];
+
+/// A row of `cairn_stat_statements`.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct StatementDetails {
+    pub(crate) role: Oid,
+    pub(crate) database: Oid,
+    pub(crate) query_id: i64,
+    pub(crate) query: Arc<str>,
+    pub(crate) calls: u64,
+    pub(crate) rows: u64,
+    /// The total and maximum of the durations, and their percentiles 50, 95 and 99.
+    pub(crate) millis: [f64; 5],
+    /// The calls with each [`CallFlag`].
+    pub(crate) flagged: Vec<u64>,
+}
+
 /// Identifies an entry.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct StatementKey {
@@ -38,9 +73,9 @@ pub struct StatementKey {
     pub query_id: i64,
 }
 
-/// One core's counters in an entry.
+/// One core's counters in an entry: the totals, the durations, and the calls with each flag.
 #[derive(Debug, Default)]
-pub struct StatementCounters(Counters<7>);
+pub struct StatementCounters(Counters<7>, Histogram, Counters<{ CALL_FLAG_COLUMNS.len() }>);
 
 impl StatementCounters {
     /// Returns whether the entry has been evicted or reset.
@@ -55,6 +90,17 @@ impl StatementCounters {
         self.0.set(NOT_MIN_MICROS, self.0.get(NOT_MIN_MICROS).max(!micros));
         self.extend(0, micros, rows);
         self.0.add(CALLS, 1);
+        self.1.record(micros);
+    }
+
+    /// Counts the flags of an execution. `flags` has a bit for each.
+    #[doc(hidden)]
+    #[inline]
+    pub fn record_flags(&self, mut flags: u8) {
+        while flags != 0 {
+            self.2.add(flags.trailing_zeros() as usize, 1);
+            flags &= flags - 1;
+        }
     }
 
     /// Adds to an execution that has been recorded with the duration `before`.
@@ -100,6 +146,19 @@ impl Entry {
 
     fn max(&self, counter: usize) -> u64 {
         self.cores.iter().map(|own| own.0.get(counter)).max().unwrap_or(0)
+    }
+
+    fn details(&self, key: StatementKey) -> Option<StatementDetails> {
+        let StatementTotals { query, calls, rows, millis: [total, min, max, ..], .. } = self.totals(key)?;
+        let mut durations = HistogramSnapshot::default();
+        self.cores.iter().for_each(|own| durations.add(&own.1.snapshot()));
+        let in_millis = |bound: Option<u64>| bound.map_or(max, |micros| (micros as f64 / 1000.0).clamp(min, max));
+        let buckets: Vec<_> = durations.cumulative().map(|(bound, count)| (in_millis(bound), count as f64)).collect();
+        let [p50, p95, p99] = [0.5, 0.95, 0.99].map(|fraction| quantile(&buckets, fraction).unwrap_or(max).max(min));
+        let flagged =
+            (0..CALL_FLAG_COLUMNS.len()).map(|flag| self.cores.iter().map(|own| own.2.get(flag)).sum::<u64>());
+        let (StatementKey { role, database, query_id }, millis) = (key, [total, max, p50, p95, p99]);
+        Some(StatementDetails { role, database, query_id, query, calls, rows, millis, flagged: flagged.collect() })
     }
 
     fn totals(&self, key: StatementKey) -> Option<StatementTotals> {
@@ -167,6 +226,13 @@ impl CumulativeStatistics {
     /// Returns all entries, in no particular order.
     pub fn statements(&self) -> Vec<StatementTotals> {
         lock(&self.statements).entries.iter().filter_map(|(key, entry)| entry.totals(*key)).collect()
+    }
+
+    /// Returns up to `limit` entries with the most total time.
+    pub(super) fn statement_details(&self, limit: usize) -> Vec<StatementDetails> {
+        let mut times: Vec<_> = lock(&self.statements).entries.iter().map(|(key, it)| (it.sum(MICROS), *key)).collect();
+        times.sort_unstable_by_key(|(micros, _)| std::cmp::Reverse(*micros));
+        times.iter().take(limit).filter_map(|(_, key)| lock(&self.statements).entries.get(key)?.details(*key)).collect()
     }
 
     /// Returns the number of evictions, and the time at which all entries were last removed.

@@ -19,6 +19,7 @@ mod extensions;
 pub(crate) mod fixed;
 mod indexes;
 mod information;
+mod instance_history;
 #[doc(hidden)]
 pub mod keys;
 mod labels;

@@ -65,6 +65,9 @@ pub(super) static RELATIONS: &[SystemRelation] = &[
     monitoring::STATEMENTS,
     monitoring::MEMORY,
     monitoring::SHARDS,
+    super::instance_history::LOAD,
+    super::instance_history::EVENTS,
+    super::instance_history::STATEMENTS,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq)]

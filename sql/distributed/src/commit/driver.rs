@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cairn_base::{CommitOutcome, LogIndex, Timestamp};
-use cairn_sql_catalog::cumulative::ShardCounter;
+use cairn_sql_catalog::cumulative::{CallFlag, ShardCounter};
 use cairn_sql_catalog::decision_log;
 use cairn_sql_catalog::prepared::PARTS;
 use cairn_sql_exec::backend::Backend;
@@ -197,6 +197,7 @@ impl TwoPhaseCommit {
 
     /// Prepares the participants in parallel. After an interruption, it cancels them and waits for up to `grace`.
     async fn prepare(&mut self, backend: &Backend, participants: Vec<String>, grace: Duration) -> Ballot {
+        backend.statistics.flag(CallFlag::TwoPhase);
         let query = Request::Prepare { gid: self.running.gid.clone(), participants }.to_query();
         let remotes: Vec<_> = self.parts.iter().map(Participant::remote_id).collect();
         let cancels: Vec<_> = self.parts.iter().map(|part| part.remote.cancel_handle()).collect();

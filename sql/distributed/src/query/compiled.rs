@@ -91,6 +91,7 @@ pub(crate) async fn run_compiled(
         }
         _ => return Ok(None),
     };
+    backend.statistics.flag_shards(&backend.core, std::slice::from_ref(&shard));
     // The catalog shard logs its sequence values only at the end of the statement.
     let is_whole = options.alone && !backend.in_block() && matches!(*compiled, Compiled::Unchanged(_));
     let state = backend.remote_state.get_mut();

@@ -4,6 +4,7 @@
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use cairn_sql_catalog::cumulative::CallFlag;
 use cairn_sql_short::Stop;
 use cairn_sql_types::{SqlError, SqlState, large};
 use cairn_txn::{LogIndex, SpaceId};
@@ -97,6 +98,9 @@ impl Backend {
 
     /// Resolves the condition that stopped a statement. The caller must roll back its partial work.
     pub async fn resolve_stop(&mut self, stop: Stop, deadline: Option<Instant>) -> Result<(), Failure> {
+        if matches!(stop, Stop::Wait(_) | Stop::Restart) {
+            self.statistics.flag(CallFlag::Retried);
+        }
         match stop {
             Stop::Wait(ticket) => locks::wait_for_lock(self, ticket, deadline).await?,
             Stop::Fetch(task) if let Some(part) = task.awaited_part() => {

@@ -38,6 +38,11 @@ impl Core {
         std::time::Duration::from_micros(cairn_sql_exec::transaction::timestamps::commit_wait_micros(&self.inner))
     }
 
+    /// Returns the statistics of the instance.
+    pub fn instance_statistics(&self) -> &crate::CumulativeStatistics {
+        self.inner.cumulative.instance()
+    }
+
     /// Returns a random number, which a simulation can repeat.
     pub fn next_random(&self) -> u64 {
         self.inner.next_random()

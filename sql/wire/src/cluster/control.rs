@@ -5,7 +5,7 @@
 use std::io;
 
 use cairn_sql_protocol::backend;
-use cairn_sql_session::{InstanceReport, SessionReport, Signal};
+use cairn_sql_session::{HistoryReport, InstanceReport, SessionReport, Signal};
 use serde::{Deserialize, Serialize};
 
 use crate::buffer::Buffered;
@@ -56,6 +56,8 @@ pub(crate) enum Control {
     /// Answers `List`.
     Sessions(u64, InstanceReport),
     Signal(Signal),
+    /// Answers `Heartbeat` like `Alive`. It is encoded as `Alive` followed by the report, which earlier releases ignore.
+    History(HistoryReport),
 }
 
 /// How the catalog leader opens a delegate.
@@ -98,10 +100,21 @@ pub(crate) fn first_message(input: &[u8]) -> io::Result<Option<&[u8]>> {
 impl Control {
     /// Appends the message to a connection's output.
     pub(crate) fn queue(&self, peer: &mut Buffered) -> io::Result<()> {
-        let body = postcard::to_stdvec(self).map_err(io::Error::other)?;
+        let body = match self {
+            Self::History(report) => postcard::to_stdvec(&(Self::Alive, report)),
+            _ => postcard::to_stdvec(self),
+        };
+        let body = body.map_err(io::Error::other)?;
         u32::try_from(body.len() + HEADER_BYTES).map_err(|_| io::Error::other("the session's state is too large"))?;
         backend::message(&mut peer.output, CONTROL, |out| out.extend_from_slice(&body));
         Ok(())
+    }
+
+    fn decode(body: &[u8]) -> io::Result<Self> {
+        Ok(match postcard::take_from_bytes::<Self>(body).map_err(io::Error::other)? {
+            (Self::Alive, rest) => postcard::from_bytes(rest).map_or(Self::Alive, Self::History),
+            (message, _) => message,
+        })
     }
 
     pub(crate) async fn send(&self, peer: &mut Buffered) -> io::Result<()> {
@@ -120,7 +133,7 @@ impl Control {
             while let Some(message) = first_message(peer.pending())? {
                 let length = message.len();
                 if message[0] == CONTROL {
-                    let decoded = postcard::from_bytes(&message[HEADER_BYTES..]).map_err(io::Error::other);
+                    let decoded = Self::decode(&message[HEADER_BYTES..]);
                     peer.consume(length);
                     return decoded;
                 }

@@ -251,6 +251,7 @@ impl SessionDirectory {
         (instance.misses, instance.is_late) = (0, false);
         match message {
             Control::Alive => {}
+            Control::History(report) => self.listener.core.instance_statistics().add_history_report(report),
             Control::Sessions(request, report) => {
                 (instance.answered, instance.report) = (request, report);
                 self.answered.notify_waiters();

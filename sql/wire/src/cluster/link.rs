@@ -78,11 +78,14 @@ impl CatalogLink {
     async fn serve(&self, join: Control, outgoing: &mut mpsc::UnboundedReceiver<Signal>) -> io::Result<()> {
         let mut peer = Buffered::new(timeout(&self.core, SILENCE_MAX, self.instance.dial_catalog_leader()).await??);
         join.queue(&mut peer)?;
+        let mut history_sent = 0;
         loop {
             timeout(&self.core, SILENCE_MAX, peer.flush()).await??;
             let next = tokio::select! {
                 biased;
-                message = timeout(&self.core, SILENCE_MAX, Control::receive(&mut peer)) => self.answer(message??)?,
+                message = timeout(&self.core, SILENCE_MAX, Control::receive(&mut peer)) => {
+                    self.answer(message??, &mut history_sent)?
+                }
                 signal = outgoing.recv() => signal.map(Control::Signal),
             };
             if let Some(next) = next {
@@ -91,7 +94,7 @@ impl CatalogLink {
         }
     }
 
-    fn answer(&self, message: Control) -> io::Result<Option<Control>> {
+    fn answer(&self, message: Control, history_sent: &mut i64) -> io::Result<Option<Control>> {
         Ok(match message {
             Control::Heartbeat(leader) => {
                 if self.number.replace(leader.number) != leader.number {
@@ -101,7 +104,12 @@ impl CatalogLink {
                     self.cancels.join_cluster(Some(leader.number), self.signals.clone());
                 }
                 self.leader.replace(Some((leader, self.now())));
-                Some(Control::Alive)
+                Some(
+                    self.core
+                        .instance_statistics()
+                        .history_report(history_sent)
+                        .map_or(Control::Alive, Control::History),
+                )
             }
             Control::List(request) => {
                 let mut report = self.coordinator.report();

@@ -20,6 +20,22 @@ definitions! {
         ("shard", TEXT), ("local_transactions", INT8), ("messages", INT8), ("prepares", INT8),
         ("connection_moves", INT8), ("handovers", INT8), ("wal_records", INT8),
     ];
+    CAIRN_METRIC_HISTORY = 16065, PG_CATALOG, "cairn_metric_history", true => [
+        ("instance", TEXT), ("time", TIMESTAMPTZ), ("seconds", INT8), ("statements", FLOAT8), ("commits", FLOAT8),
+        ("aborts", FLOAT8), ("p50", FLOAT8), ("p95", FLOAT8), ("p99", FLOAT8), ("wal_bytes", FLOAT8),
+        ("wal_p50", FLOAT8), ("wal_p99", FLOAT8), ("cpu", FLOAT8), ("resident_bytes", FLOAT8), ("memtx_bytes", FLOAT8),
+        ("vinyl_bytes", FLOAT8), ("disk_bytes", FLOAT8), ("disk_free_bytes", FLOAT8), ("connections", FLOAT8),
+        ("max_connections", FLOAT8), ("uptime", FLOAT8), ("serialization_failures", FLOAT8),
+    ];
+    CAIRN_EVENT = 16066, PG_CATALOG, "cairn_event", true => [
+        ("instance", TEXT), ("time", TIMESTAMPTZ), ("kind", TEXT), ("message", TEXT),
+    ];
+    CAIRN_STAT_STATEMENTS = 16067, PG_CATALOG, "cairn_stat_statements", true => [
+        ("instance", TEXT), ("userid", OID), ("dbid", OID), ("queryid", INT8), ("query", TEXT), ("calls", INT8),
+        ("rows", INT8), ("total_exec_time", FLOAT8), ("max_exec_time", FLOAT8), ("p50_exec_time", FLOAT8),
+        ("p95_exec_time", FLOAT8), ("p99_exec_time", FLOAT8), ("retried", INT8), ("other_shard", INT8),
+        ("several_shards", INT8), ("moved_rows", INT8), ("two_phase", INT8),
+    ];
     PG_STAT_STATEMENTS_INFO = 16063, PG_CATALOG, "pg_stat_statements_info", true => [
         ("dealloc", INT8), ("stats_reset", TIMESTAMPTZ),
     ];
