@@ -2,8 +2,8 @@
 //
 // Invariants:
 // - The console has no privileges of its own. Every request carries the signed-in role's credentials.
-// - Names and values reach the page only as text nodes, and SQL only as parameters or quoted identifiers.
-// - The password and the editor's text stay in memory.
+// - Names and values reach the page only as text nodes, and SQL only as parameters or quoted text.
+// - The password and the editor's text stay in memory. Only a query that the user saves is stored.
 //
 // Reading order: data/client, data/poll, shell, then any page. data/ has no user interface.
 

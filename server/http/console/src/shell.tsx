@@ -4,15 +4,18 @@ import { useContext, useEffect, useRef, useState } from "preact/hooks";
 import { Icon, Logo } from "./components/icon";
 import { useClient } from "./data/client";
 import { loadCluster } from "./data/cluster";
-import { useMetrics } from "./data/metrics";
 import { type Load, usePoll } from "./data/poll";
 import { type Draft, EditorPage } from "./editor/page";
+import { Roles, Settings } from "./pages/administration";
+import { Backups, Events } from "./pages/events";
 import { HealthBadge } from "./pages/health";
+import { LoadPage } from "./pages/load";
 import { Overview } from "./pages/overview";
 import { Plugins } from "./pages/plugins";
 import { Replication } from "./pages/replication";
 import { Sessions } from "./pages/sessions";
 import { Statements } from "./pages/statements";
+import { TablePage } from "./pages/table";
 import { Tables } from "./pages/tables";
 import { Topology } from "./pages/topology";
 import { ThemeContext } from "./theme";
@@ -20,11 +23,16 @@ import { ThemeContext } from "./theme";
 const PAGES = {
   overview: "Overview",
   topology: "Topology",
+  load: "Load",
+  events: "Events",
   sessions: "Sessions",
   statements: "Statements",
   tables: "Tables",
   replication: "Replication",
   plugins: "Plugins",
+  roles: "Roles",
+  settings: "Settings",
+  backups: "Backups",
   editor: "SQL editor",
 };
 type Page = keyof typeof PAGES;
@@ -42,18 +50,19 @@ const loadIdentity: Load<Identity | undefined> = async (client, signal) => {
   return (await client.select<Identity>(sql, [], signal))[0];
 };
 
-/** Returns the page that the address names. */
-function usePage(): Page {
-  const current = () => (Object.keys(PAGES) as Page[]).find((page) => location.hash === `#/${page}`) ?? "overview";
-  const [page, setPage] = useState(current);
+/** Returns the parts of the address `#/page/argument`. */
+function usePage(): [Page, string?] {
+  const [hash, setHash] = useState(location.hash);
+  const [, name, argument] = hash.split("/");
+  const page = (Object.keys(PAGES) as Page[]).find((it) => it === name) ?? "overview";
   useEffect(() => {
-    const follow = () => setPage(current());
+    const follow = () => setHash(location.hash);
     addEventListener("hashchange", follow);
     follow();
     return () => removeEventListener("hashchange", follow);
   }, []);
   useEffect(() => void (document.title = `${PAGES[page]} · Cairn`), [page]);
-  return page;
+  return [page, argument];
 }
 
 interface Props {
@@ -65,10 +74,9 @@ interface Props {
 export function Shell({ onDatabase, onToggleTheme, onSignOut }: Props) {
   const { login } = useClient();
   const isDark = useContext(ThemeContext) === "dark";
-  const page = usePage();
+  const [page, argument] = usePage();
   const main = useRef<HTMLElement>(null);
   const cluster = usePoll(loadCluster);
-  const metrics = useMetrics();
   const identity = usePoll(loadIdentity, { intervalMs: 30_000 });
   const [draft, setDraft] = useState<Draft>();
   const openInEditor = (sql: string) => {
@@ -126,13 +134,21 @@ export function Shell({ onDatabase, onToggleTheme, onSignOut }: Props) {
         </button>
       </header>
       <main ref={main} tabIndex={-1}>
-        {page === "overview" && <Overview cluster={cluster} metrics={metrics} />}
+        {page === "overview" && <Overview cluster={cluster} />}
         {page === "topology" && <Topology cluster={cluster} />}
+        {page === "load" && <LoadPage cluster={cluster} />}
+        {page === "events" && <Events />}
         {page === "sessions" && <Sessions />}
-        {page === "statements" && <Statements onEdit={openInEditor} />}
-        {page === "tables" && <Tables key={login.database} onEdit={openInEditor} />}
+        {page === "statements" && <Statements filter={argument} onEdit={openInEditor} />}
+        {page === "tables" && argument && (
+          <TablePage key={`${login.database}/${argument}`} oid={Number(argument)} onEdit={openInEditor} />
+        )}
+        {page === "tables" && !argument && <Tables key={login.database} onEdit={openInEditor} />}
         {page === "replication" && <Replication key={login.database} />}
         {page === "plugins" && <Plugins key={login.database} />}
+        {page === "roles" && <Roles onEdit={openInEditor} />}
+        {page === "settings" && <Settings onEdit={openInEditor} />}
+        {page === "backups" && <Backups />}
         {/* The editor stays mounted, so its text, result and running statement survive a visit to another page. */}
         <EditorPage key="editor" isVisible={page === "editor"} draft={draft} onCatalogChange={identity.refresh} />
       </main>

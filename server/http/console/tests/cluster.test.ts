@@ -42,6 +42,10 @@ test("the console shows the new leader without a reload", async (t) => {
 
   await servers.get(leader)?.run();
   await shows(page.getByRole("banner"), "Healthy");
+  await visit(page, "Events");
+  await shows(rowOf(page, "Events", "is now the leader"), successor);
+  await visit(page, "Load");
+  for (const name of servers.keys()) await shows(rowOf(page, "Instances", name), /\d MiB/);
   assert.equal(loads, 0);
 });
 
@@ -64,6 +68,14 @@ test("the console follows a bucket move and the loss of a replica set", async (t
   writer.kill();
   await shows(page.getByRole("region", { name: "hot/2" }), "1,500 buckets");
   await shows(page, "No buckets are moving");
+
+  await visit(page, "Load");
+  await shows(rowOf(page, "Instances", "second"), /\d MiB/);
+  await shows(rowOf(page, "Shards", "hot/2"), "%");
+  await second.query("SELECT count(*) FROM orders");
+  await page.getByRole("link", { name: "Statements that leave their shard" }).click();
+  await shows(rowOf(page, "Top statements", "SELECT count(*) FROM orders"), "several shards");
+  await visit(page, "Topology");
 
   await second.kill();
   await shows(page, "Replica set hot/2 has no leader");

@@ -2,10 +2,11 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { toCsv } from "../src/data/csv";
+import { parseCsv, toCsv } from "../src/data/csv";
 import { formatBytes, formatSeconds } from "../src/data/format";
-import { pointOf, type Reading } from "../src/data/metrics";
-import { splitStatements } from "../src/data/split";
+import { withGaps } from "../src/data/metrics";
+import { shardLoads } from "../src/data/shards";
+import { splitStatements, withoutTransactionBlock } from "../src/data/split";
 import { cellNumber } from "../src/data/values";
 
 test("scripts split only at semicolons between statements", () => {
@@ -46,29 +47,35 @@ test("CSV fields are quoted, and no text is a formula", () => {
   assert.equal(csv("jsonb", { a: [1, 2] }), '"{""a"":[1,2]}"');
 });
 
-function reading(clock: number, [fast, slow, beyond]: [number, number, number], instance = "one"): Reading {
-  const name = "cairn_statement_seconds";
-  const samples: Reading["samples"] = [
-    { name: `${name}_bucket`, labels: { le: "+Inf" }, value: fast + slow + beyond },
-    { name: `${name}_bucket`, labels: { le: "1" }, value: fast },
-    { name: `${name}_bucket`, labels: { le: "3" }, value: fast + slow },
-    { name: `${name}_count`, labels: {}, value: fast + slow + beyond },
-  ];
-  return { instance, clock, samples };
-}
-
-test("rates and quantiles describe the time between two readings", () => {
-  const { statements, p50, p95, p99, commits } = pointOf(reading(12, [1000, 60, 2]), reading(10, [960, 2, 0]));
-  assert.deepEqual([statements, p50, p95, p99, commits], [50, 1 + 20 / 58, 1 + 110 / 58, 3, null]);
-  assert.equal(pointOf(reading(12, [5, 0, 0]), reading(10, [5, 0, 0])).p50, null);
+test("CSV import tells NULL from the empty string, and refuses malformed records", () => {
+  assert.deepEqual(parseCsv('a,b\r\n"x"",\n",""\n1,'), [
+    ["a", "b"],
+    ['x",\n', ""],
+    ["1", null],
+  ]);
+  assert.throws(() => parseCsv('a\n"b'), /record 2 has a misplaced quote/);
+  assert.throws(() => parseCsv("a,b\n1\n"), /record 2 does not have 2 fields/);
 });
 
-test("a failover or a restart leaves a gap instead of a spike", () => {
-  const before = reading(10, [100, 0, 0]);
-  for (const now of [reading(12, [9000, 0, 0], "two"), reading(12, [3, 0, 0])]) {
-    const { statements, p99 } = pointOf(now, before);
-    assert.deepEqual([statements, p99], [null, null]);
-  }
+test("only a block that commits is unwrapped", () => {
+  const unwrap = (script: string) => withoutTransactionBlock(splitStatements(script)).map((it) => it.sql);
+  assert.deepEqual(unwrap("begin work; SELECT 1; END"), ["SELECT 1"]);
+  assert.deepEqual(unwrap("BEGIN READ ONLY; SELECT 1; COMMIT;"), ["SET TRANSACTION READ ONLY", "SELECT 1"]);
+  assert.deepEqual(unwrap("BEGIN; DELETE FROM t; ROLLBACK"), ["BEGIN", "DELETE FROM t", "ROLLBACK"]);
+});
+
+test("missing samples leave a gap", () => {
+  const points = [0, 5, 60].map((time) => ({ time, cpu: 1 }));
+  assert.deepEqual(withGaps(points, 5), [points[0], points[1], { time: 10 }, points[2]]);
+});
+
+test("a shard is hot if it is much busier than the others of its tier", () => {
+  const rest = { tier: "t", messages: 0, prepares: 0, handovers: 0, wal_records: 0 };
+  const reading = (clock: number, counts: number[]) =>
+    counts.map((count, index) => ({ ...rest, shard: `t/${index}`, clock, local_transactions: count }));
+  const hot = (...counts: number[]) =>
+    shardLoads(reading(0, [0, 0, 0]), reading(1, counts)).flatMap((it) => (it.isHot ? [it.shard] : []));
+  assert.deepEqual([hot(100, 300, 100), hot(100, 150), hot(5, 0), hot(500)], [["t/1"], [], [], []]);
 });
 
 test("times and quantities convert", () => {

@@ -2,7 +2,7 @@
 
 import type { ComponentChildren } from "preact";
 import { useMemo, useState } from "preact/hooks";
-import { formatCount } from "../data/format";
+import { type Format, formatCount } from "../data/format";
 import { compareNames } from "../data/group";
 
 const PAGE_ROWS = 100;
@@ -18,6 +18,14 @@ export interface Column<Row> {
   /** The value to sort by. It is also the content if there is no `render`. */
   value?: (row: Row) => SortKey;
   render?: (row: Row) => ComponentChildren;
+}
+
+export function numberColumn<Row>(
+  title: string,
+  format: Format,
+  value: (row: Row) => number | null | undefined,
+): Column<Row> {
+  return { title, kind: "number", value: (row) => value(row) ?? null, render: (row) => format(value(row)) };
 }
 
 interface Order {

@@ -7,6 +7,14 @@ import { parseExactly } from "./values";
 /** Starts each statement that the console sends on its own behalf. */
 export const MARKER = "/* cairn console */";
 
+/** The server truncates a longer result of the user's statement, and also one that is too large. */
+const ROWS_MAX = 1_000_000;
+
+export interface BoundStatement {
+  sql: string;
+  params?: unknown[];
+}
+
 export interface Login {
   user: string;
   password: string;
@@ -75,8 +83,15 @@ export class Client {
   /** Runs the user's statements. Several run as one transaction; a single one may be a command such as VACUUM. */
   async run(statements: string[], signal: AbortSignal): Promise<Result[]> {
     const body = statements.length === 1 ? { sql: statements[0] } : { statements: statements.map((sql) => ({ sql })) };
-    const response = parseExactly(await this.post(body, signal)) as Result | { results: Result[] };
+    const response = parseExactly(await this.post({ ...body, max_rows: ROWS_MAX }, signal)) as
+      Result | { results: Result[] };
     return "results" in response ? response.results : [response];
+  }
+
+  /** Runs statements with parameters as one transaction, which reads the past if `asOf` is given. */
+  async transaction(statements: BoundStatement[], asOf?: string, signal?: AbortSignal): Promise<Result[]> {
+    const json = await this.post({ statements, as_of: asOf || undefined, max_rows: ROWS_MAX }, signal);
+    return (parseExactly(json) as { results: Result[] }).results;
   }
 
   private async post(body: object, signal?: AbortSignal): Promise<string> {

@@ -15,6 +15,9 @@ export const formatCount = format((count) => whole.format(count));
 export const formatCompact = format((value) => compact.format(value));
 export const formatNumber = format((value) => precise.format(value));
 
+export const formatPercent = format((fraction) => `${whole.format(fraction * 100)}%`);
+export const formatTime = format((seconds) => new Date(seconds * 1000).toLocaleString("sv"));
+
 export const formatBytes = format((bytes) => {
   const units = ["B", "KiB", "MiB", "GiB", "TiB"];
   const power = Math.min(Math.floor(Math.log2(Math.max(bytes, 1)) / 10), units.length - 1);

@@ -1,113 +1,56 @@
-// The history behind the charts. The server exposes cumulative counters; the console derives rates and quantiles from
-// the difference between two readings.
+// The history of the instances' load, which the server keeps in cairn_metric_history.
 
-import { useEffect, useState } from "preact/hooks";
-import { type Load, usePoll } from "./poll";
+import type { Load } from "./poll";
 
-export const HISTORY_SECONDS = 30 * 60;
-/** A longer time between two readings is an outage, and leaves a gap in the charts. */
-const GAP_SECONDS = 90;
+/** The server samples every five seconds for the last hour, and every minute for the last day. */
+export const SAMPLE_SECONDS = 5;
+const stepOf = (period: number) => (period > 3600 ? 60 : SAMPLE_SECONDS);
 
-export interface Sample {
-  name: string;
-  labels: Record<string, string>;
-  value: number;
+const SUMMED = [
+  "statements",
+  "commits",
+  "aborts",
+  "wal_bytes",
+  "cpu",
+  "resident_bytes",
+  "memtx_bytes",
+  "vinyl_bytes",
+  "disk_bytes",
+  "connections",
+  "max_connections",
+] as const;
+/** Percentiles cannot be added up, so the cluster's is that of its slowest instance. */
+const PERCENTILES = ["p50", "p95", "p99", "wal_p50", "wal_p99"] as const;
+
+export type Measure = (typeof SUMMED | typeof PERCENTILES)[number];
+export type Point = Partial<Record<Measure, number | null>> & { time: number };
+export type InstanceLoad = Point & { instance: string; age: number; uptime: number; disk_free_bytes: number | null };
+
+/** Inserts a point without values wherever samples are missing, so that a chart shows the gap. */
+export function withGaps(points: Point[], step: number): Point[] {
+  return points.flatMap((point, index) => {
+    const previous = points[index - 1];
+    return previous && point.time - previous.time > 2 * step ? [{ time: previous.time + step }, point] : [point];
+  });
 }
 
-export interface Reading {
-  /** The instance that the samples describe, and its clock in seconds. */
-  instance: string;
-  clock: number;
-  samples: Sample[];
+/** Loads the last `period` seconds of one instance, or of all if `instance` is empty. */
+export function historyLoader(period: number, instance: string): Load<Point[]> {
+  const columns = [...SUMMED.map((it) => `sum(${it}) AS ${it}`), ...PERCENTILES.map((it) => `max(${it}) AS ${it}`)];
+  // The samples of other instances arrive with their next heartbeat.
+  const sql = `SELECT extract(epoch FROM h.time)::float8 AS time, ${columns.join(", ")} FROM cairn_metric_history h
+    WHERE seconds = $1 AND extract(epoch FROM now() - h.time) BETWEEN 2 AND $2 AND $3::text IN ('', instance)
+    GROUP BY 1 ORDER BY 1`;
+  const step = stepOf(period);
+  return async (client, signal) => withGaps(await client.select<Point>(sql, [step, period, instance], signal), step);
 }
 
-/** The values at one time. One that is unknown or does not apply is null. */
-export type Point = ReturnType<typeof pointOf> & { time: number };
-
-const loadReading: Load<Reading | undefined> = async (client, signal) => {
-  const sql = `SELECT pico_instance_name() AS instance, extract(epoch FROM clock_timestamp())::float8 AS clock,
-    (SELECT coalesce(json_agg(m), '[]') FROM cairn_metric m) AS samples`;
-  return (await client.select<Reading>(sql, [], signal))[0];
-};
-
-/** Sums the samples of a metric, optionally only those of one engine. */
-function total({ samples }: Reading, name: string, engine?: string): number | null {
-  const found = samples.filter((it) => it.name === name && (engine === undefined || it.labels.engine === engine));
-  return found.length > 0 ? found.reduce((sum, it) => sum + it.value, 0) : null;
-}
-
-function rate(now: Reading, before: Reading | undefined, name: string): number | null {
-  const [end, start] = [total(now, name), before ? total(before, name) : null];
-  return before && end !== null && start !== null && end >= start ? (end - start) / (now.clock - before.clock) : null;
-}
-
-/** Estimates a quantile of the observations between two readings, by interpolating within a histogram bucket. */
-function quantile(now: Reading, before: Reading | undefined, name: string, fraction: number): number | null {
-  if (!before) return null;
-  const bucketsOf = ({ samples }: Reading) => samples.filter((it) => it.name === `${name}_bucket`);
-  const earlier = new Map(bucketsOf(before).map((it) => [it.labels.le, it.value]));
-  const buckets = bucketsOf(now)
-    .map(({ labels: { le }, value }) => ({
-      bound: le === "+Inf" ? Infinity : Number(le),
-      count: value - (earlier.get(le) ?? 0),
-    }))
-    .sort((a, b) => a.bound - b.bound);
-  const rank = fraction * (buckets.at(-1)?.count ?? 0);
-  if (rank <= 0) return null;
-  let lower = { bound: 0, count: 0 };
-  for (const upper of buckets) {
-    if (upper.count >= rank && upper.bound !== Infinity) {
-      return lower.bound + ((upper.bound - lower.bound) * (rank - lower.count)) / (upper.count - lower.count);
-    }
-    if (upper.bound !== Infinity) lower = upper;
-  }
-  return lower.bound;
-}
-
-/** Returns whether the counters of `now` continue those of `before`, which a failover or a restart prevents. */
-function continues(now: Reading, before: Reading): boolean {
-  const elapsed = now.clock - before.clock;
-  const uptime = total(now, "cairn_uptime_seconds") ?? Infinity;
-  return now.instance === before.instance && elapsed > 0 && elapsed < GAP_SECONDS && uptime + 1 >= elapsed;
-}
-
-export function pointOf(now: Reading, previous?: Reading) {
-  const before = previous && continues(now, previous) ? previous : undefined;
-  return {
-    statements: rate(now, before, "cairn_statement_seconds_count"),
-    commits: rate(now, before, "cairn_commits_total"),
-    aborts: rate(now, before, "cairn_aborts_total"),
-    p50: quantile(now, before, "cairn_statement_seconds", 0.5),
-    p95: quantile(now, before, "cairn_statement_seconds", 0.95),
-    p99: quantile(now, before, "cairn_statement_seconds", 0.99),
-    syncP50: quantile(now, before, "cairn_wal_sync_seconds", 0.5),
-    syncP99: quantile(now, before, "cairn_wal_sync_seconds", 0.99),
-    resident: total(now, "cairn_resident_memory_bytes"),
-    memtx: total(now, "cairn_engine_memory_bytes", "memtx"),
-    vinyl: total(now, "cairn_engine_memory_bytes", "vinyl"),
-    connections: total(now, "cairn_connections"),
-    connectionsMax: total(now, "cairn_max_connections"),
-    uptime: total(now, "cairn_uptime_seconds"),
-  };
-}
-
-export interface Metrics {
-  points: Point[];
-  instance?: string;
-  error?: Error;
-}
-
-/** Collects points for as long as the calling component is mounted. */
-export function useMetrics(): Metrics {
-  const { data: reading, error } = usePoll(loadReading, { inBackground: true });
-  const [history, setHistory] = useState<{ points: Point[]; last?: Reading }>({ points: [] });
-  useEffect(() => {
-    if (!reading) return;
-    const time = (performance.timeOrigin + performance.now()) / 1000;
-    setHistory(({ points, last }) => ({
-      points: [...points.filter((point) => point.time > time - HISTORY_SECONDS), { ...pointOf(reading, last), time }],
-      last: reading,
-    }));
-  }, [reading]);
-  return { points: history.points, instance: reading?.instance, error };
-}
+/** Loads the last sample of each instance. */
+export const loadInstanceLoads: Load<InstanceLoad[]> = (client, signal) =>
+  client.select<InstanceLoad>(
+    `SELECT DISTINCT ON (instance) instance, extract(epoch FROM h.time)::float8 AS time, uptime, disk_free_bytes,
+        extract(epoch FROM now() - h.time)::float8 AS age, ${[...SUMMED, ...PERCENTILES].join(", ")}
+      FROM cairn_metric_history h WHERE seconds = ${SAMPLE_SECONDS} ORDER BY instance, h.time DESC`,
+    [],
+    signal,
+  );

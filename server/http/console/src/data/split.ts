@@ -77,3 +77,11 @@ export function splitStatements(script: string): Statement[] {
   if (tokens.length > 0) statements.push({ sql: script.slice(from).trimEnd(), from });
   return statements;
 }
+
+/** Removes BEGIN and COMMIT around a whole script, because a request is one transaction anyway. Modes are kept. */
+export function withoutTransactionBlock(statements: Statement[]): Statement[] {
+  const [first, last] = [statements[0], statements.at(-1)];
+  const begin = /^(?:begin(?:\s+(?:work|transaction))?|start\s+transaction)\b\s*(.*)$/is.exec(first?.sql ?? "");
+  if (!first || !begin || !/^(commit|end)(\s+(work|transaction))?\s*$/i.test(last?.sql ?? "")) return statements;
+  return [...(begin[1] ? [{ ...first, sql: `SET TRANSACTION ${begin[1]}` }] : []), ...statements.slice(1, -1)];
+}

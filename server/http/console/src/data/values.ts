@@ -37,3 +37,7 @@ function isoTime(text: string): string {
 export function quoteIdentifier(name: string): string {
   return `"${name.replaceAll('"', '""')}"`;
 }
+
+export function quoteLiteral(text: string): string {
+  return `${text.includes("\\") ? "E" : ""}'${text.replace(/['\\]/g, "$&$&")}'`;
+}

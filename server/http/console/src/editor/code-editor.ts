@@ -97,6 +97,12 @@ export class CodeEditor {
     return { text: state.sliceDoc(from, to), from };
   }
 
+  /** Replaces the selection, or inserts at the cursor. */
+  insert(text: string) {
+    this.view.dispatch(this.view.state.replaceSelection(text));
+    this.focus();
+  }
+
   /** Replaces the text. Undo restores the previous one. */
   setText(text: string) {
     this.view.dispatch({ changes: { from: 0, to: this.view.state.doc.length, insert: text } });

@@ -1,7 +1,7 @@
 // Runs or explains a script, and maps an error back to its place in the script.
 
 import { type Client, QueryError, type Result, toError } from "../data/client";
-import { splitStatements } from "../data/split";
+import { splitStatements, withoutTransactionBlock } from "../data/split";
 
 export type Mode = "run" | "explain" | "analyze";
 
@@ -10,7 +10,7 @@ export type Outcome = { results: Result[]; seconds: number } | { error: Error; o
 const PREFIXES = { run: "", explain: "EXPLAIN (FORMAT JSON) ", analyze: "EXPLAIN (ANALYZE, FORMAT JSON) " };
 
 export async function execute(client: Client, script: string, mode: Mode, signal: AbortSignal): Promise<Outcome> {
-  const statements = splitStatements(script);
+  const statements = withoutTransactionBlock(splitStatements(script));
   if (statements.length === 0) return { error: new Error("there is no statement to run") };
   if (mode !== "run" && statements.length > 1) return { error: new Error("select the one statement to explain") };
   // EXPLAIN ANALYZE executes its statement, and a click on a button must not change data by surprise.

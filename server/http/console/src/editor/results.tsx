@@ -7,7 +7,7 @@ import { Icon } from "../components/icon";
 import { Empty } from "../components/states";
 import type { Result } from "../data/client";
 import { toCsv } from "../data/csv";
-import { clip, formatSeconds, plural } from "../data/format";
+import { clip, formatCount, formatSeconds, plural } from "../data/format";
 import { planOf } from "../data/plan";
 import { cellNumber, cellText, isNumeric } from "../data/values";
 import { PlanTree } from "./plan-tree";
@@ -54,7 +54,9 @@ function ResultTable({ result }: { result: Result }) {
   );
 }
 
-function summaryOf({ command, row_count, columns }: Result): string {
+function summaryOf({ command, row_count, columns, rows }: Result): string {
+  if (columns.length > 0 && rows.length < row_count)
+    return `the first ${formatCount(rows.length)} of ${plural(row_count, "row")}`;
   if (columns.length > 0) return plural(row_count, "row");
   return COUNTS_ROWS.test(command) ? `${command}, ${plural(row_count, "row")}` : command;
 }

@@ -1,20 +1,20 @@
-// Health, current figures and live charts.
+// Health, current figures and charts of their history.
 
 import { useMemo, useState } from "preact/hooks";
 import { Card, Segments } from "../components/basics";
 import { LineChart } from "../components/line-chart";
 import { Empty, ErrorNote, Loaded } from "../components/states";
 import type { Cluster } from "../data/cluster";
-import { type Format, formatBytes, formatCompact, formatCount, formatSeconds } from "../data/format";
-import { HISTORY_SECONDS, type Metrics, type Point } from "../data/metrics";
-import type { Polled } from "../data/poll";
+import { type Format, formatBytes, formatCompact, formatCount, formatPercent, formatSeconds } from "../data/format";
+import { historyLoader, type Measure, type Point, SAMPLE_SECONDS } from "../data/metrics";
+import { type Polled, usePoll } from "../data/poll";
 import { HealthSummary } from "./health";
 
 interface Chart {
   title: string;
   note: string;
   format: Format;
-  series: Record<string, keyof Point>;
+  series: Record<string, Measure>;
   /** Shown while there are no values. */
   idle?: string;
 }
@@ -26,26 +26,34 @@ const CHARTS: Chart[] = [
     format: formatCompact,
     series: { Statements: "statements", Commits: "commits", Rollbacks: "aborts" },
   },
-  { title: "Latency", note: "of statements", format: formatSeconds, series: { p99: "p99", p95: "p95", p50: "p50" } },
+  {
+    title: "Latency",
+    note: "of statements",
+    format: formatSeconds,
+    series: { p99: "p99", p95: "p95", p50: "p50" },
+    idle: "No statements in this period",
+  },
+  { title: "CPU", note: "100% is one core", format: formatPercent, series: { CPU: "cpu" } },
   {
     title: "Memory",
-    note: "of the process and its engines",
+    note: "resident, and in the engines",
     format: formatBytes,
-    series: { Resident: "resident", memtx: "memtx", vinyl: "vinyl" },
+    series: { Resident: "resident_bytes", memtx: "memtx_bytes", vinyl: "vinyl_bytes" },
   },
+  { title: "WAL writes", note: "per second", format: formatBytes, series: { Written: "wal_bytes" } },
   {
     title: "WAL latency",
     note: "of one write and sync",
     format: formatSeconds,
-    series: { p99: "syncP99", p50: "syncP50" },
+    series: { p99: "wal_p99", p50: "wal_p50" },
     idle: "No WAL writes in this period",
   },
 ];
 
 const RANGES: [number, string][] = [
-  [60, "1 min"],
   [300, "5 min"],
-  [HISTORY_SECONDS, "30 min"],
+  [3600, "1 hour"],
+  [86_400, "1 day"],
 ];
 
 function MetricChart({ chart, points }: { chart: Chart; points: Point[] }) {
@@ -53,7 +61,10 @@ function MetricChart({ chart, points }: { chart: Chart; points: Point[] }) {
   const { x, series } = useMemo(
     () => ({
       x: points.map((point) => point.time),
-      series: Object.entries(chart.series).map(([label, key]) => ({ label, values: points.map((it) => it[key]) })),
+      series: Object.entries(chart.series).map(([label, key]) => ({
+        label,
+        values: points.map((it) => it[key] ?? null),
+      })),
     }),
     [chart, points],
   );
@@ -90,13 +101,13 @@ function Figure({ name, value, note }: { name: string; value: string; note: stri
   );
 }
 
-export function Overview({ cluster, metrics }: { cluster: Polled<Cluster>; metrics: Metrics }) {
+export function Overview({ cluster }: { cluster: Polled<Cluster> }) {
   const [range, setRange] = useState(300);
-  const last = metrics.points.at(-1);
-  const points = useMemo(
-    () => metrics.points.filter((point) => point.time >= (last?.time ?? 0) - range),
-    [metrics.points, last, range],
-  );
+  const [instance, setInstance] = useState("");
+  const load = useMemo(() => historyLoader(range, instance), [range, instance]);
+  const metrics = usePoll(load, { intervalMs: SAMPLE_SECONDS * 1000 });
+  const points = metrics.data ?? [];
+  const last = points.at(-1);
   return (
     <Loaded from={cluster}>
       {(data) => (
@@ -109,13 +120,25 @@ export function Overview({ cluster, metrics }: { cluster: Polled<Cluster>; metri
             <Figure
               name="Connections"
               value={formatCount(last?.connections)}
-              note={`of ${formatCount(last?.connectionsMax)}`}
+              note={`of ${formatCount(last?.max_connections)}`}
             />
-            <Figure name="Memory" value={formatBytes(last?.resident)} note={`${formatBytes(last?.memtx)} in memtx`} />
-            <Figure name="Leader" value={metrics.instance ?? "–"} note={`up ${formatSeconds(last?.uptime)}`} />
+            <Figure
+              name="Memory"
+              value={formatBytes(last?.resident_bytes)}
+              note={`${formatBytes(last?.memtx_bytes)} in memtx`}
+            />
+            <Figure name="CPU" value={formatPercent(last?.cpu)} note="of one core" />
           </dl>
           <div class="toolbar">
-            <span class="muted grow">Measured on the leader since you signed in.</span>
+            <select aria-label="Instance" value={instance} onChange={(event) => setInstance(event.currentTarget.value)}>
+              <option value="">All instances</option>
+              {data.instances.map(({ name }) => (
+                <option key={name}>{name}</option>
+              ))}
+            </select>
+            <span class="muted grow">
+              {!instance && data.instances.length > 1 && "Totals, and the latency of the slowest instance."}
+            </span>
             <Segments label="Period" options={RANGES} value={range} onChange={setRange} />
           </div>
           <div class="charts">

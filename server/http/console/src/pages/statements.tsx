@@ -1,46 +1,32 @@
-// The statements that took the most time, from the view cairn_statement.
+// The statements that took the most time.
 
 import { useState } from "preact/hooks";
-import { Card, matches, Meter, Search } from "../components/basics";
-import { type Column, DataTable } from "../components/data-table";
-import { Dialog, Facts } from "../components/dialog";
-import { HIDDEN_STATEMENT, StatementBlock, StatementLink } from "../components/statement";
+import { Badge, Card, matches, Meter, Search } from "../components/basics";
+import { type Column, DataTable, numberColumn } from "../components/data-table";
+import { StatementLink } from "../components/statement";
 import { Empty, Loaded } from "../components/states";
 import { MARKER } from "../data/client";
 import { formatCount, formatSeconds } from "../data/format";
-import { type Load, usePoll } from "../data/poll";
-
-const STATEMENTS_MAX = 500;
-
-/** Times are in seconds. */
-interface Statement {
-  key: string | null;
-  query: string;
-  role: string | null;
-  database: string | null;
-  calls: number;
-  rows: number;
-  total: number;
-  mean: number;
-  max: number;
-}
-
-const loadStatements: Load<Statement[]> = (client, signal) =>
-  client.select<Statement>(
-    `SELECT queryid || ' ' || userid || ' ' || dbid || ' ' || toplevel AS key, query, rolname AS role,
-        datname AS database, calls::float8, rows::float8,
-        total_exec_time / 1000 AS total, mean_exec_time / 1000 AS mean, max_exec_time / 1000 AS max
-      FROM cairn_statement LEFT JOIN pg_roles r ON r.oid = userid LEFT JOIN pg_database d ON d.oid = dbid
-      ORDER BY total_exec_time DESC LIMIT ${STATEMENTS_MAX}`,
-    [],
-    signal,
-  );
+import { usePoll } from "../data/poll";
+import { loadStatements, reasonsOf, type Statement } from "../data/statements";
+import { StatementDetails } from "./statement-details";
 
 /** The HTTP listener resets its session with DISCARD ALL after each request. */
 const isFromConsole = ({ query }: Statement) => query.startsWith(MARKER) || query === "DISCARD ALL";
 
+const leavesShard = (statement: Statement) => reasonsOf(statement).length > 0;
+
 function columnsOf(statements: Statement[], open: (statement: Statement) => void): Column<Statement>[] {
   const longest = Math.max(...statements.map((it) => it.total));
+  const reasons: Column<Statement> = {
+    title: "Leaves its shard",
+    render: (it) =>
+      reasonsOf(it).map(([, label]) => (
+        <Badge key={label} tone="warning">
+          {label}
+        </Badge>
+      )),
+  };
   return [
     {
       title: "Statement",
@@ -48,6 +34,7 @@ function columnsOf(statements: Statement[], open: (statement: Statement) => void
       value: (it) => it.query,
       render: (it) => <StatementLink sql={it.query} onClick={() => open(it)} />,
     },
+    ...(statements.some(leavesShard) ? [reasons] : []),
     { title: "Role", value: (it) => it.role },
     {
       title: "Total time",
@@ -59,23 +46,31 @@ function columnsOf(statements: Statement[], open: (statement: Statement) => void
         </>
       ),
     },
-    { title: "Calls", kind: "number", value: (it) => it.calls, render: (it) => formatCount(it.calls) },
-    { title: "Mean", kind: "number", value: (it) => it.mean, render: (it) => formatSeconds(it.mean) },
-    { title: "Max", kind: "number", value: (it) => it.max, render: (it) => formatSeconds(it.max) },
-    { title: "Rows", kind: "number", value: (it) => it.rows, render: (it) => formatCount(it.rows) },
+    numberColumn("Calls", formatCount, (it) => it.calls),
+    numberColumn("Mean", formatSeconds, (it) => it.mean),
+    numberColumn("p99", formatSeconds, (it) => it.p99),
+    numberColumn("Rows", formatCount, (it) => it.rows),
   ];
 }
 
-export function Statements({ onEdit }: { onEdit: (sql: string) => void }) {
+export function Statements({ filter, onEdit }: { filter?: string; onEdit: (sql: string) => void }) {
   const polled = usePoll(loadStatements, { intervalMs: 10_000 });
   const [search, setSearch] = useState("");
   const [showsConsole, setShowsConsole] = useState(false);
+  const [onlyDistributed, setOnlyDistributed] = useState(filter === "distributed");
   const [chosen, setChosen] = useState<Statement>();
   const shown = (polled.data ?? []).filter(
-    (it) => (showsConsole || !isFromConsole(it)) && matches(search, it.query, it.role, it.database),
+    (it) =>
+      (showsConsole || !isFromConsole(it)) &&
+      (!onlyDistributed || leavesShard(it)) &&
+      matches(search, it.query, it.role, it.database),
   );
   const controls = (
     <>
+      <label class="inline">
+        <input type="checkbox" checked={onlyDistributed} onChange={() => setOnlyDistributed(!onlyDistributed)} />
+        Only those that leave their shard
+      </label>
       <label class="inline">
         <input type="checkbox" checked={showsConsole} onChange={() => setShowsConsole(!showsConsole)} />
         Include the console's own
@@ -88,7 +83,7 @@ export function Statements({ onEdit }: { onEdit: (sql: string) => void }) {
     <>
       <Loaded from={polled}>
         {() => (
-          <Card title="Top statements" note="by total time on the current leader" actions={controls}>
+          <Card title="Top statements" note="by total time" actions={controls}>
             {shown.length > 0 ? (
               <DataTable
                 label="Top statements"
@@ -98,36 +93,14 @@ export function Statements({ onEdit }: { onEdit: (sql: string) => void }) {
                 sortBy="Total time"
               />
             ) : (
-              <Empty icon="statements" title={search ? "No statement matches" : "No statements yet"}>
+              <Empty icon="statements" title={search || onlyDistributed ? "No statement matches" : "No statements yet"}>
                 A statement appears here after it has completed.
               </Empty>
             )}
           </Card>
         )}
       </Loaded>
-      {chosen && (
-        <Dialog
-          title="Statement"
-          onClose={() => setChosen(undefined)}
-          actions={
-            <button class="primary" disabled={chosen.query === HIDDEN_STATEMENT} onClick={() => onEdit(chosen.query)}>
-              Open in the editor
-            </button>
-          }
-        >
-          <Facts
-            items={[
-              ["Role", chosen.role ?? "–"],
-              ["Database", chosen.database ?? "–"],
-              ["Calls", formatCount(chosen.calls)],
-              ["Total time", formatSeconds(chosen.total)],
-              ["Mean time", formatSeconds(chosen.mean)],
-              ["Rows per call", formatCount(chosen.rows / Math.max(chosen.calls, 1))],
-            ]}
-          />
-          <StatementBlock sql={chosen.query} />
-        </Dialog>
-      )}
+      {chosen && <StatementDetails statement={chosen} onEdit={onEdit} onClose={() => setChosen(undefined)} />}
     </>
   );
 }

@@ -67,7 +67,9 @@ function columnsOf(rows: Row[], onEdit: (sql: string) => void): Column<Row>[] {
       render: (row) => (
         <>
           <span class="muted">{row.schemaname}.</span>
-          <strong>{row.tablename}</strong>
+          <a href={`#/tables/${row.oid}`}>
+            <strong>{row.tablename}</strong>
+          </a>
         </>
       ),
     },
@@ -77,7 +79,7 @@ function columnsOf(rows: Row[], onEdit: (sql: string) => void): Column<Row>[] {
       render: (row) => <Badge tone={row.engine === "memtx" ? "accent" : "neutral"}>{row.engine}</Badge>,
     },
     { title: "Placement", kind: "wide", value: placementOf },
-    { title: "Estimated rows", kind: "number", value: (it) => it.rows ?? null, render: (it) => formatCount(it.rows) },
+    { title: "Rows (est.)", kind: "number", value: (it) => it.rows ?? null, render: (it) => formatCount(it.rows) },
     {
       title: "Size",
       kind: "number",
@@ -89,7 +91,7 @@ function columnsOf(rows: Row[], onEdit: (sql: string) => void): Column<Row>[] {
       ),
     },
     {
-      title: "Secondary indexes",
+      title: "Indexes",
       kind: "number",
       value: (row) => row.index_bytes ?? null,
       render: (row) => formatBytes(row.index_bytes),
