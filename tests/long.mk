@@ -26,7 +26,6 @@ help::
 	@echo "  model, tsan, asan, miri       check memtx's concurrency with loom, a sanitizer or Miri"
 	@echo "  publishing                    compare 1,000 decoded scripts with PostgreSQL, and kill publishers 200 times"
 	@echo "  subscriptions [ROUNDS=200]    kill subscribers, their sources and live copies"
-	@echo "  cluster-size                  run transfers on 32 instances, and count messages on 256 simulated shards"
 	@echo "  rebalancing                   move large tables and every key type under dumps and pgbench"
 	@echo "  subscription-rates [SCALE=10] measure first copy and catch-up beside PostgreSQL"
 	@echo "  races [ROUNDS=100]            verify concurrent reads and writes on memtx"
@@ -197,11 +196,6 @@ publishing:
 distributed-queries: PERMILLE ?= 1000
 distributed-queries: build
 	CAIRN_TPCH_PERMILLE=$(PERMILLE) CAIRN_ROUNDS=3 $(E2E) distributed_queries::measurements:: --include-ignored --nocapture --test-threads 1
-
-.PHONY: cluster-size
-cluster-size: build
-	CAIRN_ROWS=100000 $(E2E) catalog_leases::growth:: --include-ignored --nocapture --test-threads 1
-	cargo test --release --workspace --test it -- size::hundreds_of_shards --ignored --nocapture
 
 .PHONY: rebalancing
 rebalancing:

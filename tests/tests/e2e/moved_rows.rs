@@ -230,3 +230,19 @@ fn a_global_table_that_cannot_be_replicated_makes_the_status_degraded() {
     tiers.connect_directly(0).ok("drop table taken");
     eventually(120, "the failure is gone", || !reports_failure());
 }
+
+#[test]
+fn rows_stay_on_their_source_if_the_destination_changes_them() {
+    const TOTAL: &str = "select count(*), sum(n) from t";
+    let mut tiers = Tiers::sharded(&[]);
+    tiers.coordinator.connect().ok("create table t (id int primary key, n numeric) distributed by (id) in tier hot;
+        insert into t select generate_series(1, 100), 1.5");
+    tiers.connect_directly(1).ok("delete from t; alter table t alter n type numeric(5, 0)");
+    let before = tiers.coordinator.connect().ok(TOTAL).text();
+    let mut client = restart_with(&mut tiers.coordinator, "cluster.weights", "hot/2=9");
+    until(&mut client, STATES, "failed");
+    assert_eq!(client.ok(TOTAL).text(), before);
+    tiers.connect_directly(1).ok("alter table t alter n type numeric");
+    until_balanced(&mut client, 2);
+    assert_eq!(client.ok(TOTAL).text(), before);
+}

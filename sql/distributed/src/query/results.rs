@@ -129,12 +129,18 @@ pub(crate) async fn run_and_forward_on_all(
     deadline: Option<Instant>,
     client: &mut impl Client,
 ) -> Result<(), Failure> {
-    query_in_parallel(backend, sets, statement, deadline, async |backend, participants| {
-        for participant in participants {
-            forward_remote_rows(backend, participant, answer, deadline, client).await?;
-        }
-        Ok(())
-    })
+    query_in_parallel(
+        backend,
+        sets,
+        |_| statement,
+        deadline,
+        async |backend, participants| {
+            for participant in participants {
+                forward_remote_rows(backend, participant, answer, deadline, client).await?;
+            }
+            Ok(())
+        },
+    )
     .await
 }
 
@@ -163,19 +169,18 @@ pub(crate) async fn forward_remote_rows(
     }
 }
 
-/// Sends the same statement to several replica sets. They execute it in parallel while `listen` reads their
-/// results.
-async fn query_in_parallel<T>(
+/// Sends a statement to each replica set. They execute in parallel while `listen` reads their results.
+pub(crate) async fn query_in_parallel<'s, T>(
     backend: &mut Backend,
     sets: &[Arc<str>],
-    (text, values): (&str, &[BinaryValue]),
+    statement: impl Fn(usize) -> (&'s str, &'s [BinaryValue]),
     deadline: Option<Instant>,
     listen: impl AsyncFnOnce(&mut Backend, &mut [Participant]) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
     let mut participants = Vec::with_capacity(sets.len());
     let mut done = Ok(());
-    for set in sets {
-        done = dispatch_remote_query(backend, set, (text, values), &mut participants, deadline).await;
+    for (at, set) in sets.iter().enumerate() {
+        done = dispatch_remote_query(backend, set, statement(at), &mut participants, deadline).await;
         if done.is_err() {
             break;
         }
@@ -247,25 +252,31 @@ pub(crate) async fn for_each_remote_batch(
     deadline: Option<Instant>,
     mut take: impl AsyncFnMut(&mut Backend, usize, Vec<Vec<Datum>>) -> Result<(), SqlError>,
 ) -> Result<(), Failure> {
-    query_in_parallel(backend, sets, statement, deadline, async |backend, participants| {
-        let mut in_progress = vec![true; participants.len()];
-        while in_progress.contains(&true) {
-            for at in 0..participants.len() {
-                if !in_progress[at] {
-                    continue;
+    query_in_parallel(
+        backend,
+        sets,
+        |_| statement,
+        deadline,
+        async |backend, participants| {
+            let mut in_progress = vec![true; participants.len()];
+            while in_progress.contains(&true) {
+                for at in 0..participants.len() {
+                    if !in_progress[at] {
+                        continue;
+                    }
+                    let batch = deadlock::receive_batch(backend, &mut participants[at], deadline).await?;
+                    backend.remote_state.get_mut().fetch_budget.spend(batch.rows.len())?;
+                    in_progress[at] = batch.tag.is_none();
+                    if in_progress[at] {
+                        backend.interruptible(deadline, participants[at].remote.send_pending()).await??;
+                    }
+                    let rows = decode_rows(backend, &batch.rows, types.iter().copied())?;
+                    take(backend, at, rows).await?;
                 }
-                let batch = deadlock::receive_batch(backend, &mut participants[at], deadline).await?;
-                backend.remote_state.get_mut().fetch_budget.spend(batch.rows.len())?;
-                in_progress[at] = batch.tag.is_none();
-                if in_progress[at] {
-                    backend.interruptible(deadline, participants[at].remote.send_pending()).await??;
-                }
-                let rows = decode_rows(backend, &batch.rows, types.iter().copied())?;
-                take(backend, at, rows).await?;
             }
-        }
-        Ok(())
-    })
+            Ok(())
+        },
+    )
     .await
 }
 

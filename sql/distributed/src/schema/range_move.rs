@@ -2,7 +2,7 @@
 //!
 //! Key ranges are in the order of the key encoding, whatever the column's collation.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cairn_base::key::{KeyOrder, KeyReader, KeyWriter};
@@ -12,7 +12,7 @@ use cairn_sql_catalog::sharding::{BucketMove, BucketPlacement};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::moved_rows::MovingRows;
-use cairn_sql_router::sharding::{distribution_columns, parameter_rows, quoted_column_list, set_for_values};
+use cairn_sql_router::sharding::{distribution_columns, parameter_rows, quoted_column_list, set_for_values, types_of};
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::info::TypeInfo;
 use cairn_sql_types::key::{decode_key, encode_key};
@@ -20,17 +20,27 @@ use cairn_sql_types::{Datum, SqlError, TypeId};
 
 use crate::dml::relocate;
 use crate::participant::pool::quote_string;
-use crate::query::gather::ROWS_MAX;
-use crate::query::partial;
 use crate::query::results::{self, BinaryValue};
 use crate::schema::partitions::with_rows;
 use crate::schema::progress::Scan;
 use crate::schema::rebalancer::{sum_over_sets, update_placement};
-use crate::schema::set_tier::{self, LoadTarget};
+use crate::schema::row_transfer::{BATCH_ROWS, Rows, SetStatement, insert_and_verify, run_in_parallel, typed_values};
+use crate::schema::set_tier::LoadTarget;
 use crate::state::CoreStateExt;
 
-/// Maximum number of rows per statement.
-const BATCH_ROWS: usize = 500;
+/// Returns the replica sets that lose or gain buckets in a table's move. Steps use no others.
+fn moving_sets(table: &Table) -> Vec<Arc<str>> {
+    let Some(BucketPlacement { shares, moving: Some(moving) }) = &table.spread else { return Vec::new() };
+    let starts = shares.ranges().chain(moving.shares.ranges()).map(|(buckets, _)| buckets.start);
+    let owners = starts.map(|bucket| [shares.cluster(bucket), moving.shares.cluster(bucket)]);
+    let positions: BTreeSet<usize> = owners.filter(|[old, new]| old != new).flatten().collect();
+    positions.into_iter().map(|at| table.clusters[at].clone()).collect()
+}
+
+/// Returns copies of the tables that list only their [`moving_sets`], for locks and counts. They cannot route rows.
+pub(super) fn on_moving_sets(tables: &[Arc<Table>]) -> Vec<Arc<Table>> {
+    tables.iter().map(|table| Arc::new(Table { clusters: moving_sets(table), ..(**table).clone() })).collect()
+}
 
 /// Records row counts for the tables that have none: at the start of a move, and after a restart.
 pub(super) async fn estimate_rows_to_move(backend: &mut Backend, tables: &[Arc<Table>]) -> Result<(), Failure> {
@@ -60,10 +70,11 @@ pub(super) async fn move_next_range(backend: &mut Backend, tables: &[Arc<Table>]
     let Some(BucketPlacement { moving: Some(moving), .. }) = &tables[0].spread else { return Ok(()) };
     let ty = tables[0].columns[distribution_columns(&tables[0])[0]].ty.id;
     let after = last_moved(ty, moving)?;
+    let sets = moving_sets(&tables[0]);
     let mut upto: Option<(Vec<u8>, Datum)> = None;
     for table in with_rows(tables) {
-        for set in &table.clusters {
-            if let Some(value) = find_range_end(backend, table, set, after.as_ref()).await? {
+        for (set, end) in sets.iter().zip(find_range_ends(backend, table, &sets, after.as_ref()).await?) {
+            if let Some(value) = end {
                 let key = encode_key_value(ty, &value)?;
                 if key <= moving.upto {
                     let message = format!("replica set \"{set}\" returned keys of \"{}\" out of order", table.name);
@@ -84,20 +95,14 @@ pub(super) async fn move_next_range(backend: &mut Backend, tables: &[Arc<Table>]
         None => BucketPlacement::at_rest(moving.shares.clone()),
     };
     for table in with_rows(tables) {
-        let moved = Arc::new(Table { spread: Some(spread.clone()), ..(**table).clone() });
+        let moved = Table { spread: Some(spread.clone()), ..(**table).clone() };
         let range = (after.as_ref(), upto.as_ref().map(|(_, value)| value));
         // Delete from all replica sets before inserting, so that a row that has just arrived is not scanned again.
-        let (mut rows, mut scanned) = (Vec::new(), 0);
-        for (at, set) in table.clusters.iter().enumerate() {
-            rows.extend(extract_moving_rows(backend, &moved, at, set, range, &mut scanned).await?);
-            if upto.is_none() && at != spread.shares.cluster(0) {
-                rows.extend(relocate::extract_rows(backend, &moved, set, &[vec![Datum::Null]], None).await?);
-            }
+        let (mut rows, scanned) = extract_moving_rows(backend, &moved, &sets, range).await?;
+        for set in sets.iter().filter(|set| upto.is_none() && **set != table.clusters[spread.shares.cluster(0)]) {
+            rows.extend(relocate::extract_rows(backend, &moved, set, &[vec![Datum::Null]], None).await?);
         }
-        let load = LoadTarget::of(moved);
-        for rows in rows.chunks(BATCH_ROWS) {
-            set_tier::load_moved_rows(backend, &load, rows.to_vec(), None).await?;
-        }
+        insert_and_verify(backend, &moved, rows).await?;
         let (rebalancer, database) = (&backend.core.remote_state.get().rebalancer, backend.database.oid);
         let scan = rebalancer.scan(database, table.oid, moving).zip(spread.moving.clone());
         let scan = scan.map(|(scan, position)| Scan { position, rows_scanned: scan.rows_scanned + scanned, ..scan });
@@ -106,14 +111,14 @@ pub(super) async fn move_next_range(backend: &mut Backend, tables: &[Arc<Table>]
     update_placement(backend, tables, |_| spread.clone(), &tables[0].clusters).await
 }
 
-/// Returns the value of the first distribution column that ends one step's worth of rows on a replica set, or
+/// Returns the value of the first distribution column that ends one step's worth of rows on each replica set, or
 /// `None` if fewer rows remain.
-async fn find_range_end(
+async fn find_range_ends(
     backend: &mut Backend,
     table: &Table,
-    set: &Arc<str>,
+    sets: &[Arc<str>],
     after: Option<&Datum>,
-) -> Result<Option<Datum>, Failure> {
+) -> Result<Vec<Option<Datum>>, Failure> {
     let (column, ty) = range_column(&backend.catalog(), table);
     let (filter, values) = key_range_filter(backend, &column, ty, (after, None))?;
     let skipped = backend.core.config.rows_moved - 1;
@@ -121,57 +126,57 @@ async fn find_range_end(
         "SELECT {column} FROM {}{filter} ORDER BY {column} LIMIT 1 OFFSET {skipped}",
         backend.qualified_table_name(table)
     );
-    let found = partial::collect_remote_rows(backend, set, (&text, &values), &[ty], 1, None).await?;
+    let found = run_in_parallel(backend, &SetStatement::for_each(sets, &text, &values), &[ty]).await?;
     // NULL sorts last, and belongs to no range.
-    Ok(found.into_iter().flatten().find(|value| !value.is_null()))
+    Ok(found.into_iter().map(|rows| rows.into_iter().flatten().find(|value| !value.is_null())).collect())
 }
 
-/// Deletes and returns the rows in a key range that now belong to another replica set. Adds the number of rows in
-/// the range to `scanned`.
+/// Deletes and returns the rows in a key range that now belong to another replica set. Also returns the number of rows
+/// in the range.
 async fn extract_moving_rows(
     backend: &mut Backend,
     table: &Table,
-    at: usize,
-    set: &Arc<str>,
+    sets: &[Arc<str>],
     range: (Option<&Datum>, Option<&Datum>),
-    scanned: &mut u64,
-) -> Result<Vec<Vec<Datum>>, Failure> {
+) -> Result<(Rows, u64), Failure> {
     let (column, ty) = range_column(&backend.catalog(), table);
     let (filter, values) = key_range_filter(backend, &column, ty, range)?;
     let (name, key) = (backend.qualified_table_name(table), distribution_columns(table));
-    let types = |columns: &[usize]| columns.iter().map(|column| table.columns[*column].ty.id).collect::<Vec<TypeId>>();
-    let text = format!("SELECT {} FROM {name}{filter}", quoted_column_list(table, key));
-    let mut leave: BTreeMap<Vec<u8>, Vec<Datum>> = BTreeMap::new();
-    for row in partial::collect_remote_rows(backend, set, (&text, &values), &types(key), ROWS_MAX, None).await? {
-        *scanned += 1;
-        // A row with NULL in its key moves in the last step.
-        if !row.iter().any(Datum::is_null) && set_for_values(table, &row)? != at {
-            let bytes = row.iter().zip(types(key)).map(|(value, ty)| encode_key_value(ty, value));
-            leave.insert(bytes.collect::<Result<Vec<_>, _>>()?.concat(), row);
+    let (key_list, key_types, all) =
+        (quoted_column_list(table, key), types_of(table, key), LoadTarget::columns_of(table));
+    let scans = SetStatement::for_each(sets, &format!("SELECT {key_list} FROM {name}{filter}"), &values);
+    let and = if filter.is_empty() { " WHERE" } else { " AND" };
+    let (mut deletes, mut scanned) = (Vec::new(), 0);
+    for (set, found) in sets.iter().zip(run_in_parallel(backend, &scans, &key_types).await?) {
+        scanned += found.len() as u64;
+        for keys in leaving_keys(table, set, found)?.chunks(BATCH_ROWS) {
+            let text = format!(
+                "DELETE FROM {name}{filter}{and} ({key_list}) IN ({}) RETURNING {}",
+                parameter_rows(keys.len(), key.len(), values.len()),
+                quoted_column_list(table, &all)
+            );
+            let mut values = values.clone();
+            values.extend(results::encode_values(backend, typed_values(&key_types, keys))?);
+            deletes.push(SetStatement { set: set.clone(), text, values });
         }
     }
     let _moving = MovingRows::begin(&backend.activity);
-    let all = LoadTarget::columns_of(table);
-    let and = if filter.is_empty() { " WHERE" } else { " AND" };
-    let mut rows = Vec::new();
-    let keys: Vec<Vec<Datum>> = leave.into_values().collect();
-    for keys in keys.chunks(BATCH_ROWS) {
-        let text = format!(
-            "DELETE FROM {name}{filter}{and} ({}) IN ({}) RETURNING {}",
-            quoted_column_list(table, key),
-            parameter_rows(keys.len(), key.len(), values.len()),
-            quoted_column_list(table, &all)
-        );
-        let mut values = values.clone();
-        for key_values in keys {
-            values.extend(results::encode_values(backend, types(key).into_iter().zip(key_values))?);
+    let deleted = run_in_parallel(backend, &deletes, &types_of(table, &all)).await?;
+    Ok((deleted.into_iter().flatten().collect(), scanned))
+}
+
+/// Returns the distinct distribution keys that do not belong on `set`.
+fn leaving_keys(table: &Table, set: &Arc<str>, keys: Rows) -> Result<Rows, SqlError> {
+    let types = types_of(table, distribution_columns(table));
+    let mut leaving: BTreeMap<Vec<u8>, Vec<Datum>> = BTreeMap::new();
+    for key in keys {
+        // A row with NULL in its key moves in the last step.
+        if !key.iter().any(Datum::is_null) && table.clusters[set_for_values(table, &key)?] != *set {
+            let bytes = key.iter().zip(&types).map(|(value, ty)| encode_key_value(*ty, value));
+            leaving.insert(bytes.collect::<Result<Vec<_>, _>>()?.concat(), key);
         }
-        rows.extend(
-            partial::collect_remote_rows(backend, set, (&text, &values), &types(&all), ROWS_MAX - rows.len(), None)
-                .await?,
-        );
     }
-    Ok(rows)
+    Ok(leaving.into_values().collect())
 }
 
 /// Builds a WHERE clause for the range `(after, upto]` of a column, with its parameters.

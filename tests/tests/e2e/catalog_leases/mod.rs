@@ -1,6 +1,7 @@
 //! The leased catalog: DDL, table locks and rebalancing while other instances coordinate.
 
 mod global_keys;
+mod growth;
 mod locate;
 mod network_partitions;
 mod sequences;
