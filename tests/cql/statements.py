@@ -159,6 +159,8 @@ def sql_sees_no_expired_cell_before_the_purge() -> None:
         expect("SELECT l, m, u FROM masked WHERE v = 'y'", *[([2, 3], {-10: 1, 7: 1}, (None, 1))] * 4)
         other.execute("ALTER TABLE masked OWNER TO CURRENT_USER")
     eventually(lambda: sql("SELECT count(cql$purge_at), count(v) FROM statements.masked"), [(0, 4)])
+    grouped = "SELECT v || 'z', (SELECT t.v), grouping(v), count(*) FROM statements.masked t GROUP BY v"
+    equal(sql(grouped), [("yz", "y", 0, 4)])
 
 
 @check

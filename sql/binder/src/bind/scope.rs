@@ -111,6 +111,11 @@ pub(crate) struct Level {
     pub(crate) sources: Vec<(Oid, i16)>,
     /// The FROM items of which the role may read only some columns.
     pub(crate) partly_readable: Vec<(RelId, Relation)>,
+    /// Whether the clause being bound is evaluated after GROUP BY.
+    pub(crate) follows_group_by: bool,
+    /// The columns of CQL tables that subqueries in such clauses use. A subquery can use only a grouping key that is a plain
+    /// column, so the expired cells of these are not masked.
+    pub(crate) unmasked_columns: Vec<Expr>,
     /// Whether an aggregate's arguments are being bound.
     pub(crate) in_aggregate: bool,
     pub(crate) in_window: bool,
@@ -198,7 +203,14 @@ pub(super) fn bind_column_ref(binder: &mut Binder<'_>, parts: &[Name], pos: Pos)
         }
         return Ok(parameter);
     }
-    let Some(found) = found? else { return Err(unknown_column(binder, parts, pos)) };
+    let Some(mut found) = found? else { return Err(unknown_column(binder, parts, pos)) };
+    if found.level + 1 < binder.levels.len()
+        && binder.levels[found.level].follows_group_by
+        && let Some(stored) = masked_column(&found.column.expr).cloned()
+    {
+        binder.levels[found.level].unmasked_columns.push(stored.clone());
+        found.column.expr = stored;
+    }
     record_column_use(binder, &found, pos);
     record_column(binder, parts, &found);
     Ok(found.column.expr)

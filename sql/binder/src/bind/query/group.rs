@@ -206,6 +206,11 @@ pub(super) fn rewrite_grouped_exprs(
             None => Ok(()),
         };
     };
+    for stored in &binder.level().unmasked_columns {
+        for key in grouping.keys.iter_mut().filter(|key| unmasked(key).is_same(stored)) {
+            *key = stored.clone();
+        }
+    }
     let mut rels = Vec::new();
     select.from.iter().for_each(|item| collect_rels(item, &mut rels));
     let mut stage = GroupRewriter { binder, grouping, from: &select.from, rels: &rels, results: Vec::new() };
@@ -266,8 +271,13 @@ impl GroupRewriter<'_, '_> {
         {
             return Ok(group_reference(index, &expr));
         }
-        // The error for an ungrouped mask must name its own column.
-        masked_column(&expr).map(|stored| self.rewritten(stored.clone())).transpose()?;
+        if let Some(stored) = masked_column(&expr) {
+            // This also makes the error for an ungrouped mask name its own column.
+            let key = self.rewritten(stored.clone())?;
+            if self.binder.level().unmasked_columns.iter().any(|own| own.is_same(stored)) {
+                return Ok(key);
+            }
+        }
         match &expr {
             Expr::Column(rel, column, ty) if self.rels.contains(rel) => {
                 let index =
@@ -304,15 +314,6 @@ impl GroupRewriter<'_, '_> {
         }
         match self.dependent_key(rel, column, ty)? {
             Some(_) => Ok(()),
-            None if self
-                .grouping
-                .keys
-                .iter()
-                .any(|key| masked_column(key).is_some() && key.columns().contains(&(rel, column, ty))) =>
-            {
-                Err(SqlError::unsupported("a subquery that uses a grouped column of a CQL table")
-                    .hint("Group the rows in a subquery in FROM."))
-            }
             None => Err(self.ungrouped(rel, column, true)),
         }
     }
@@ -353,7 +354,7 @@ impl GroupRewriter<'_, '_> {
         };
         let mut positions = Vec::with_capacity(args.len());
         for arg in &args {
-            let index = self.grouping.keys.iter().position(|key| crate::walk::alike(key, arg));
+            let index = self.grouping.keys.iter().position(|key| crate::walk::alike(unmasked(key), unmasked(arg)));
             positions.push(index.ok_or_else(|| not_a_key(pos))?);
         }
         Ok(Expr::GroupingId(positions))

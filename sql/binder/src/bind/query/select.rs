@@ -44,11 +44,14 @@ pub(super) fn bind_select(
     let from = bind_from(binder, &select.from)?;
     binder.level().window_names = select.windows.clone();
     check_window_names(binder)?;
+    binder.level().follows_group_by = !select.group_by.is_empty();
     let mut targets = binder.in_clause(Clause::Targets, |binder| bind_targets(binder, &select.targets, mode))?;
+    binder.level().follows_group_by = false;
     let filter = match &select.filter {
         Some(filter) => Some(binder.in_clause(Clause::Where, |binder| bind_condition(binder, filter, "WHERE"))?),
         None => None,
     };
+    binder.level().follows_group_by = !select.group_by.is_empty();
     let having = match &select.having {
         Some(having) => Some(binder.in_clause(Clause::Having, |binder| bind_condition(binder, having, "HAVING"))?),
         None => None,
