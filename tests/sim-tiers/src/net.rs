@@ -32,6 +32,8 @@ pub struct Host {
     pub is_partitioned: Cell<bool>,
     /// It has no network at all before this time. Its connections stay open.
     pub offline_until: Cell<u64>,
+    /// The messages that it has sent to other instances, apart from Raft packets.
+    pub messages: Cell<u64>,
 }
 
 /// The members of a replica set that accept sessions. There are several if a leader has not noticed its replacement.

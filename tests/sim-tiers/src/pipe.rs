@@ -186,6 +186,9 @@ impl AsyncWrite for Pipe {
             return Poll::Ready(Err(reset()));
         }
         let mut way = link.ways[*own].borrow_mut();
+        if link.hosts.len() == 2 {
+            link.hosts[*own].messages.update(|count| count + 1);
+        }
         let mut arrives = link.arrival(&way);
         if let Some(HoldUp { time, .. }) =
             hold_up.get().filter(|next| String::from_utf8_lossy(bytes).contains(next.words))

@@ -348,7 +348,9 @@ impl Run {
     /// Registers a new instance in a tier.
     pub(super) fn join(&mut self, tier: &'static str) {
         let Some(core) = self.sets[0].core() else { return };
-        if core.replica_sets().iter().filter(|set| set.tier == tier).count() >= SHARDS_MAX {
+        if core.replica_sets().iter().filter(|set| set.tier == tier).count()
+            >= SHARDS_MAX.max(self.world.swarm.clusters as usize)
+        {
             return;
         }
         self.instances += 1;

@@ -15,5 +15,6 @@ mod moving_statement;
 mod released_writes;
 mod replaced;
 mod seeds;
+mod size;
 mod snapshot_rules;
 mod stalled;
