@@ -33,6 +33,9 @@ impl Deployment {
         let tier = if matches!(instances.last(), Some(("hot", _))) { "in tier hot" } else { "" };
         own.until_redundant();
         own.run(0, &format!("create table if not exists t (id int primary key, pad text) distributed by (id) {tier}"));
+        eventually(120, "the table is on all shards", || {
+            own.run(0, "explain table t").contains(if tier.is_empty() { "default_shards/2" } else { "On hot" })
+        });
         own.write(0);
         own
     }
@@ -167,4 +170,11 @@ fn a_lost_arbiter_is_replaced_and_a_chosen_leader_stays() {
     // The replacement takes more rounds of the balancer than a transfer would.
     assert_eq!(own.until("the new arbiter votes", |sets| centres(sets, "arbiter") == "cc")[1]["leader"], crowded);
     own.survive(&[0, 3], 4);
+
+    // A data centre that is cut off closes no connections.
+    for (signal, writer) in [(libc::SIGSTOP, 3), (libc::SIGCONT, 4)] {
+        [1, 4].iter().for_each(|at| own.cluster.instances[*at].signal(signal));
+        own.write(writer);
+    }
+    own.until_redundant();
 }
