@@ -39,6 +39,7 @@ help::
 	@echo "Build and run"
 	@echo "  run                           build and start a single node (psql -p 4327; web console on port 5327)"
 	@echo "  cluster                       build and start three replicas on this machine"
+	@echo "  demo                          build and start a sharded, replicated cluster with a sample load"
 	@echo "  build                         build the server: $(CAIRN)"
 	@echo "  bindings                      build the tarball, the Debian package, the wheel and the npm package in dist/"
 	@echo "  dist                          the same, with profile-guided optimization"
@@ -53,7 +54,7 @@ help::
 	@echo "  test SQL=joins                run only tests/sql/joins.sql"
 	@echo "  test-bindings [PARTS=python]  check and test the packages only: c, go, python, node, deb"
 	@echo "  test-drivers                  check and test the shard-aware drivers; CAIRN_TRANSACTIONS=10000 is the long form"
-	@echo "  test-console [PARTS=cluster]  check the web console and run all its tests: data, security, pages, cluster"
+	@echo "  test-console [PARTS=cluster]  check the web console and run its tests in server/http/console/tests"
 	@echo "  plugin-examples               install Rust for WebAssembly; build and test the plugin template and examples"
 	@echo "  record SQL=joins              record PostgreSQL's output for that file"
 	@echo "  smoke                         run a few end-to-end tests against the release build"
@@ -80,6 +81,9 @@ run: build
 
 cluster: build
 	scripts/cluster $(CAIRN)
+
+demo: build
+	scripts/demo $(CAIRN)
 
 # When T starts with the name of an end-to-end module, no other test binary is built.
 ifdef SQL
@@ -177,5 +181,5 @@ bindings: tools
 	cargo build --release -p cairn -p cairn-c
 	@scripts/package $(CAIRN) $(dir $(CAIRN))$(LIBRARY) dist
 
-.PHONY: help tools test-tools build run cluster test test-bindings test-console plugin-examples check smoke record
+.PHONY: help tools test-tools build run cluster demo test test-bindings test-console plugin-examples check smoke record
 .PHONY: fixture api fmt ruff clippy doc dist console bindings drivers test-drivers
