@@ -7,18 +7,18 @@ CREATE FUNCTION @.stored_key(key bytea) RETURNS bytea LANGUAGE plpgsql IMMUTABLE
 DECLARE
     size int := length(key);
 BEGIN
-    IF size BETWEEN 4001 AND 8000 THEN
+    IF size BETWEEN 4096 AND 8190 THEN
         FOR i IN 0..length(key) - 1 LOOP
             size := size + (get_byte(key, i) = 0)::int;
         END LOOP;
     END IF;
-    RETURN CASE WHEN size > 8000 THEN substring(key FOR 2048) || sha256(key) ELSE key END;
+    RETURN CASE WHEN size > 8190 THEN substring(key FOR 2048) || sha256(key) ELSE key END;
 END $$;
 
 -- Text has no zero bytes, so this needs no call of PL/pgSQL.
 CREATE OR REPLACE FUNCTION @.get(key text) RETURNS text LANGUAGE sql STABLE AS $$
     SELECT convert_from(k.value, 'UTF8') FROM @.keys k
-    WHERE k.key = CASE WHEN octet_length($1) <= 8000 THEN convert_to($1, 'UTF8')
+    WHERE k.key = CASE WHEN octet_length($1) <= 8190 THEN convert_to($1, 'UTF8')
         ELSE substring(convert_to($1, 'UTF8') FOR 2048) || sha256(convert_to($1, 'UTF8')) END
     AND k.type = 'string' AND (k.expires_at IS NULL OR k.expires_at >= now())
 $$;

@@ -5,8 +5,8 @@ use std::rc::Rc;
 use bytes::{Buf, BufMut, Bytes};
 use cairn_sql_access::Datum;
 
+use super::long_keys;
 use super::node::{LEAF, Node, UNSORTED, put_part, take_part};
-use super::stored_key;
 use crate::error::{Error, Result};
 use crate::sql::Row;
 
@@ -79,12 +79,7 @@ pub(super) struct Overflow {
 
 impl Overflow {
     pub(super) fn new(key: &Bytes) -> Self {
-        Self {
-            origin: stored_key(key).into_owned(),
-            collection: rand::random_range(0..i64::MAX),
-            last_node: 0,
-            bytes: 0,
-        }
+        Self { origin: long_keys::origin(key), collection: rand::random_range(0..i64::MAX), last_node: 0, bytes: 0 }
     }
 }
 

@@ -10,7 +10,7 @@ fn long_keys_work_like_short_ones() {
     let (mut redis, mut sql) = (connect(port), server.connect());
     let pairs = (0..200).map(|number| format!("{number} m{number}")).collect::<Vec<_>>().join(" ");
     redis.run("set first v; del first");
-    for (format, fill, length) in [(2, "k", 2079), (2, "k", 7999), (2, "\0", 4000), (2, "k", 100_000), (1, "k", 8000)] {
+    for (format, fill, length) in [(2, "k", 2079), (2, "k", 7999), (2, "\0", 4095), (2, "k", 100_000), (1, "k", 8190)] {
         sql.ok(&format!("call redis.set_format({format})"));
         let prefix = fill.repeat(length);
         let mut run =
@@ -26,6 +26,17 @@ fn long_keys_work_like_short_ones() {
         assert_eq!(run("swapdb 0 1; swapdb 0 1; scan 0 match *a; del %a %b %y %x %w"), "OK; OK; [0 [%a]]; 5");
         assert_eq!(sql.ok("select count(*) from redis.stream_pending").value(), "0");
     }
+
+    // Every name that SQL can store unchanged is found under that name.
+    sql.ok("call redis.set_format(2)");
+    let insert = |length: usize| {
+        format!("insert into redis.keys (key, value) values (convert_to(repeat('k', {length}), 'UTF8'), 'v')")
+    };
+    assert_eq!(sql.err(&insert(8191)), "54000");
+    sql.ok(&insert(8190));
+    assert_eq!(sql.ok("select redis.get(repeat('k', 8190))").value(), "v");
+    let key = "k".repeat(8190);
+    assert_eq!(redis.run(&format!("getdel {key}; zadd {key} {pairs}; del {key}")), "v; 200; 1");
 
     let key = "k".repeat(9000);
     let mut worker = block(port, &format!("blpop {key}l 0"), 1);
