@@ -57,12 +57,12 @@ fn follower_serves_read_only_queries() {
     // A transaction keeps its snapshot. The next one sees the new rows, columns and tables.
     reader.ok("begin isolation level repeatable read");
     assert_eq!(reader.ok("select sum(v) from a").value(), "0");
-    writer.ok(
-        "update a set v = 1; alter table a add w text default 'new'; create table b as select id from a where id < 8",
-    );
+    writer.ok("update a set v = 1");
+    until(&mut Client::connect(port).expect("a second reader"), "select sum(v) from a", "100");
     assert_eq!(reader.ok("select sum(v) from a").value(), "0");
     reader.ok("commit");
     until(&mut reader, "select sum(v) from a", "100");
+    writer.ok("alter table a add w text default 'new'; create table b as select id from a where id < 8");
     until(&mut reader, "select count(*) from b", "7");
     assert_eq!(reader.ok("select w from a where id = 5").value(), "new");
     // A large commit, which a background thread reads first, also updates the catalog.
