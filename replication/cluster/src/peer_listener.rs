@@ -306,7 +306,7 @@ impl PeerListener {
             return Some(reason);
         }
         if self.is_too_old_for_shards(&incoming.hello) {
-            return Some("this cluster has shards that need a later release of Cairn: upgrade this instance".to_owned());
+            return Some("this cluster's shards need a later release of Cairn: upgrade this instance".to_owned());
         }
         let expelled = self.replica.group().members().is_expelled(incoming.hello.from);
         expelled.then(|| crate::hosted::EXPELLED.to_owned())

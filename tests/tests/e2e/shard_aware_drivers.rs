@@ -130,13 +130,15 @@ fn transactions_stay_local_after_a_rebalance_and_a_failover() {
         assert!(failures.concat().contains("does not exist"), "{language}: {failures:?}");
     }
     check(&mut LANGUAGES.map(|language| Example::start(language, port, "ledger")), &mut admin, ACCOUNTS);
-    let mut examples = LANGUAGES.map(|language| Example::start(language, port, "app"));
-    check(&mut examples, &mut admin, count);
+    // The drivers' only seed is killed below.
+    let seed = cluster.instances[cluster.leaders()[2]].port();
+    let mut examples = LANGUAGES.map(|language| Example::start(language, seed, "app"));
+    check(&mut examples, &mut admin, ACCOUNTS);
 
     cluster.ask(0, &["weight", "hot/2", "2"]).expect("the weight is set");
     let moved = "select count(*) from _pico_bucket where replicaset_name = 'hot/2'";
     eventually(120, "the buckets move", || admin.ok(moved).text() == "4000");
-    check(&mut examples, &mut admin, count);
+    check(&mut examples, &mut admin, ACCOUNTS);
 
     // A leader that was only paused keeps its connections, as a follower.
     let [_, paused, killed] = cluster.leaders()[..] else { panic!("{}", cluster.status()) };

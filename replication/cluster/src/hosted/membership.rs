@@ -22,7 +22,7 @@ use crate::status::probe;
 use crate::{Error, TICK};
 
 const INTERVAL: Duration = Duration::from_millis(500);
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The request of a replica set's leader for one shard per core.
 #[derive(Clone, Serialize, Deserialize)]

@@ -20,7 +20,7 @@ pub(crate) use self::membership::ShardRequest;
 pub use self::membership::request_shards;
 use crate::Error;
 use crate::directory::Identity;
-use crate::handshake::{Answer, Incoming, Service};
+use crate::handshake::{Answer, Hello, Incoming, Request, Service};
 use crate::peer_listener::PeerListener;
 
 /// The tier of the shards that the primary replica set hosts, and the directory of all hosted shards.
@@ -155,6 +155,13 @@ impl PeerListener {
             }
         }
         incoming.answer(Answer::Later(format!("shard {name} of {} is not running", self.identity.name))).await;
+    }
+
+    /// Returns whether the sender wants to join a cluster with hosted shards, which its release cannot reach.
+    pub(crate) fn is_too_old_for_shards(&self, hello: &Hello) -> bool {
+        !hello.hosts_shards
+            && matches!(hello.request, Request::Join(_))
+            && self.replica.core().is_some_and(|core| core.replica_sets().iter().any(|it| hosted_number(it).is_some()))
     }
 
     fn has_shards(&self) -> bool {

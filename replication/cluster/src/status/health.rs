@@ -124,6 +124,9 @@ impl Status {
         if self.replicas_online() + joining.len() >= self.copies_wanted {
             return format!("waiting for {} to catch up.", joining.join(", "));
         }
+        if self.instances.iter().any(|instance| crate::hosted::shard_number(&instance.address).is_some()) {
+            return "it gets a replica on each voter of the replica set whose instances run it.".to_owned();
+        }
         let has_domains = self.instances.iter().any(|instance| !instance.failure_domain.is_empty());
         let mut remedy =
             format!("start more instances with --peer{}.", if has_domains { ", in other failure domains" } else { "" });
