@@ -9,6 +9,7 @@ use cairn_raft::Role;
 use cairn_sql_session::{Core, Release, ReplicaSet};
 use tokio::time::{Instant, sleep};
 
+use crate::balancer::{self, Order};
 use crate::command::WARNING;
 use crate::error::Refusal;
 use crate::handshake::{Answer, Request, Transfer};
@@ -138,6 +139,7 @@ impl PeerListener {
     async fn transfer_own_leadership(&self, target: Option<&str>) -> Result<String, Refusal> {
         let old = &self.identity.name;
         if target == Some(old.as_str()) {
+            self.obey(Order::KeepLeader).await;
             return Ok(format!("{old} is already the leader."));
         }
         holds_within(FIRST_CONTACT, || self.check_successor(target).is_ok()).await;
@@ -145,6 +147,7 @@ impl PeerListener {
         let transferred = self.replica.transfer_leadership(target).await;
         let id = transferred.map_err(|reason| format!("cannot transfer leadership: {reason}"))?;
         let new = self.replica.group().members().get(id).cloned().ok_or("the new leader is not a known member")?;
+        balancer::send(&self.credentials, &new.peer, Order::KeepLeader).await;
         let deadline = Instant::now() + OPEN_TIMEOUT;
         let address = [new.peer];
         while probe::local_reports(&self.credentials, &address).await.iter().any(|report| report.is_closed) {

@@ -25,7 +25,7 @@ impl Status {
                     instance.role.clone(),
                     if instance.online { "online" } else { "offline" }.to_owned(),
                     set.lag(instance).map_or_else(|| UNKNOWN.to_owned(), |lag| lag.to_string()),
-                    instance.address.clone(),
+                    crate::hosted_arbiter::split_address(&instance.address).0.to_owned(),
                     instance.clients.clone(),
                     instance.tier.clone(),
                     name.clone(),
