@@ -51,7 +51,7 @@ pub(super) async fn run_together(
     let work = async |db: &mut Keyspace| {
         let mut replies = Vec::with_capacity(parts.iter().map(|(_, calls)| calls.len()).sum());
         let (own, mut prefetched) = (db.client.clone(), 0);
-        // A tracking client must hear of every write after the snapshot.
+        // A tracking client must be notified of every write after the snapshot.
         for (client, calls) in
             parts.iter().filter(|(client, _)| access == Access::Read && client.tracking.borrow().is_some())
         {
