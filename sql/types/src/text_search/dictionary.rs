@@ -211,11 +211,7 @@ fn stem(algorithm: Algorithm, word: &str) -> Option<String> {
                 ending.map_or_else(|| stemmer.stem(&marked), |own| Cow::from(&marked[..marked.len() - own.len() + 2]));
             Some(stem.replace("He", "ë").replace("Hi", "ï").replace('H', ""))
         }
-        // The library reads past the end of some verbs in -ετε and panics. Their stem keeps the -ετ.
-        Algorithm::Greek => {
-            let try_stem = |word: &str| std::panic::catch_unwind(|| stemmer.stem(word).into_owned()).ok();
-            try_stem(word).or_else(|| try_stem(word.strip_suffix(['ε', 'έ'])?))
-        }
+        Algorithm::Greek => super::greek::stem(&stemmer, word),
         _ => Some(stemmer.stem(word)).filter(|stem| stem != word).map(Cow::into_owned),
     }
 }

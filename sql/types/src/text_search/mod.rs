@@ -18,6 +18,7 @@ pub mod configuration;
 #[doc(hidden)]
 pub mod definition;
 pub mod dictionary;
+mod greek;
 pub(crate) mod headline;
 pub(crate) mod headline_options;
 mod ispell;
