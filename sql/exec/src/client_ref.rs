@@ -88,6 +88,10 @@ impl Client for ClientRef<'_> {
         self.0.relieve().await
     }
 
+    async fn flush_notices(&mut self) -> io::Result<()> {
+        self.0.flush_notices().await
+    }
+
     async fn copy_input(&mut self) -> io::Result<CopyInput> {
         self.0.copy_input().await
     }
@@ -116,6 +120,7 @@ trait DynClient {
     fn rewind(&mut self, mark: usize);
     fn is_laden(&self) -> bool;
     fn relieve(&mut self) -> BoxFuture<'_, io::Result<()>>;
+    fn flush_notices(&mut self) -> BoxFuture<'_, io::Result<()>>;
     fn copy_input(&mut self) -> BoxFuture<'_, io::Result<CopyInput>>;
 }
 
@@ -184,6 +189,10 @@ impl<C: Client> DynClient for C {
 
     fn relieve(&mut self) -> BoxFuture<'_, io::Result<()>> {
         Box::pin(Client::relieve(self))
+    }
+
+    fn flush_notices(&mut self) -> BoxFuture<'_, io::Result<()>> {
+        Box::pin(Client::flush_notices(self))
     }
 
     fn copy_input(&mut self) -> BoxFuture<'_, io::Result<CopyInput>> {

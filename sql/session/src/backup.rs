@@ -30,6 +30,12 @@ pub(crate) async fn run_backup(
         let path = core.services.backup(&core, BackupRequest { directory, snapshots }).await?;
         Ok::<_, SqlError>(vec![Datum::text(path), Datum::Timestamptz(time)])
     };
+    // Dropping the future unpolled leaves its code out of the module.
+    #[cfg(target_family = "wasm")]
+    let work = {
+        drop(work);
+        std::future::ready(Err::<Vec<Datum>, _>(SqlError::unsupported("BACKUP in the WebAssembly build")))
+    };
     let row = backend.interruptible(backend.statement_deadline(), work).await??;
     sinks::send_utility_rows(backend, prepared.columns().unwrap_or(&[]), &[row], options, client)?;
     Ok(Completed::tag("BACKUP"))

@@ -31,8 +31,24 @@ use crate::local::reader::{Admission, classify};
 use crate::local::statements::{admit_nested, check_admitted};
 use crate::{audit, current_of, utility};
 
-/// Runs a statement. The caller reports the result to the client, and calls `statement_failed` on an error.
+#[cfg(not(target_family = "wasm"))]
+pub(crate) use authorize_and_run as run_statement;
+
+/// Calls [`authorize_and_run`] with a type-erased client, so that the module contains each command's code only once.
+#[cfg(target_family = "wasm")]
 pub(crate) async fn run_statement(
+    backend: &mut Backend,
+    prepared: Rc<Prepared>,
+    params: &[Datum],
+    options: ResultOptions<'_>,
+    client: &mut impl Client,
+) -> Result<Completed, Failure> {
+    let client = cairn_sql_exec::client_ref::ClientRef::new(client);
+    backend.dispatcher.run_statement(backend, prepared, params, options, client).await
+}
+
+/// Runs a statement. The caller reports the result to the client, and calls `statement_failed` on an error.
+pub(crate) async fn authorize_and_run(
     backend: &mut Backend,
     mut prepared: Rc<Prepared>,
     params: &[Datum],

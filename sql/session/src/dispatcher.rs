@@ -188,6 +188,14 @@ impl Dispatcher for SessionDispatcher {
         Box::pin(remote_writes::insert_with_triggers(backend, table, columns, rows, deadline))
     }
 
+    fn persist_cursor<'a>(
+        &self,
+        backend: &'a mut Backend,
+        client: ClientRef<'a>,
+    ) -> BoxFuture<'a, Result<bool, Failure>> {
+        Box::pin(cursor::persist_cursor(backend, client))
+    }
+
     fn close_transaction_cursors(&self, backend: &mut Backend, committed: bool) {
         cursor::close_transaction_cursors(backend.session_state.get_mut(), committed)
     }
@@ -200,7 +208,7 @@ impl Dispatcher for SessionDispatcher {
         options: ResultOptions<'a>,
         mut client: ClientRef<'a>,
     ) -> BoxFuture<'a, Result<Completed, Failure>> {
-        Box::pin(async move { dispatch::run_statement(backend, prepared, params, options, &mut client).await })
+        Box::pin(async move { dispatch::authorize_and_run(backend, prepared, params, options, &mut client).await })
     }
 
     fn close_transaction_portals(&self, backend: &mut Backend) {

@@ -201,6 +201,10 @@ fn login_future<'a>(
                 } else if let Some(hosts) = &listener.hosts {
                     connection.coordinators = hosts.coordinators.link(&mut connection.session, registration.process);
                 }
+                // The WebAssembly build has no other instances or threads.
+                #[cfg(target_family = "wasm")]
+                let ended = connection.run().await;
+                #[cfg(not(target_family = "wasm"))]
                 let ended = match (delegate, slot) {
                     (Some(delegate), _) => Box::pin(connection.run_accepted(*delegate)).await,
                     (None, None) => connection.run().await,
@@ -256,9 +260,10 @@ async fn open(
     };
     let mut session = Session::open(core.clone(), info)?;
     match delegate {
+        #[cfg(not(target_family = "wasm"))]
         Some(delegate) => delegate.admit(&mut session).await?,
-        None if admission.is_some() => session.check_connection_limits().await?,
-        None => {}
+        _ if admission.is_some() => session.check_connection_limits().await?,
+        _ => {}
     }
     if admission.is_some_and(|admission| !admission.files) {
         session.deny_files();
