@@ -26,6 +26,9 @@ use crate::api::Stop;
 /// The smallest and largest number of keys in a batch.
 const BATCH_KEYS: (usize, usize) = (4, 128);
 
+/// The most lookups that replace seeks into a frequent token's list, before a batch shows whether it is still skipped.
+const LOOKUPS_MAX: usize = 16;
+
 /// The number of batches of the current size that a read from disk loads.
 const FETCH_BATCHES: usize = 8;
 
@@ -116,11 +119,25 @@ pub(super) struct PostingList {
     is_last: bool,
     /// Whether the scan jumps over most of its keys.
     is_skipped: bool,
+    /// Whether the last read found its target.
+    had_target: bool,
+    /// The remaining reads that look up only the target, which costs much less than a cursor.
+    lookups: usize,
 }
 
 impl PostingList {
     fn new(entries: Entries) -> Self {
-        Self { entries, bytes: Vec::new(), ends: Vec::new(), next: 0, moves: 0, is_last: false, is_skipped: false }
+        Self {
+            entries,
+            bytes: Vec::new(),
+            ends: Vec::new(),
+            next: 0,
+            moves: 0,
+            is_last: false,
+            is_skipped: false,
+            had_target: false,
+            lookups: 0,
+        }
     }
 
     pub(super) fn of_token(space: SpaceId, prefix: Vec<u8>) -> Self {
@@ -167,7 +184,11 @@ impl PostingList {
     fn read(&mut self, shard: &Shard, txn: &Txn, target: &[u8], new_bytes: &mut usize) -> Result<(), Stop> {
         let wanted = if self.moves * 3 > self.ends.len() { self.ends.len() * 2 } else { self.ends.len() / 2 };
         let wanted = wanted.clamp(BATCH_KEYS.0, BATCH_KEYS.1);
-        self.is_skipped = wanted == BATCH_KEYS.0;
+        // The scan has used the first key of the batch, and jumped over all others.
+        if self.had_target && self.moves <= 2 && self.ends.len() >= BATCH_KEYS.0 {
+            self.lookups = LOOKUPS_MAX;
+        }
+        self.is_skipped = wanted == BATCH_KEYS.0 || self.lookups > 0;
         self.bytes.clear();
         self.ends.clear();
         (self.next, self.moves) = (0, 0);
@@ -175,6 +196,14 @@ impl PostingList {
             self.bytes.extend_from_slice(key);
             self.ends.push(self.bytes.len());
         };
+        if let (Entries::Token(space, prefix), 1..) = (&self.entries, self.lookups)
+            && shard.get(txn, *space, &[prefix.as_slice(), target].concat(), &mut Vec::new())?
+        {
+            add(target);
+            self.lookups -= 1;
+            return Ok(());
+        }
+        self.lookups = 0;
         match &mut self.entries {
             Entries::Token(space, prefix) => read_token((shard, txn), (*space, &prefix[..]), target, wanted, &mut add)?,
             Entries::Region(own) if own.0.is_complete() => {
@@ -190,6 +219,7 @@ impl PostingList {
             }
         }
         self.is_last = self.ends.len() < wanted;
+        self.had_target = self.head() == Some(target);
         Ok(())
     }
 }

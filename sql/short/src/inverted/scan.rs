@@ -135,8 +135,8 @@ impl InvertedScan {
         if is_proved && usage.is_key_only && !self.plan.recheck.is_empty() {
             cx.work.count(1)?;
             let values = cx.register(*output).values_mut();
-            values.resize(shape.table.columns.len(), Datum::Null);
-            decode_key(&shape.key, &self.key, values)?;
+            values.resize_with(shape.table.columns.len(), || Datum::Null);
+            decode_key(&shape.key[..usage.decoded_parts.0], &self.key, values)?;
         } else {
             cx.work.count(SEEK_UNITS)?;
             self.row.clear();

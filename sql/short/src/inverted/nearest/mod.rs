@@ -35,11 +35,16 @@ pub(super) type Queue = BinaryHeap<Reverse<(Rank, RowKey)>>;
 
 /// The part of an index that a search has not read.
 pub(super) trait Frontier {
-    /// Returns the rank below which rows can be returned without reading more, or `None` if all entries have been read.
+    /// Returns the rank below which rows can be returned without reading more, or `None` if all entries are candidates.
     fn bound(&self) -> Option<Rank>;
 
     /// Reads some entries into `candidates`. After a [`Stop`], the next call loses and repeats no entry.
     fn expand(&mut self, exec: &ExecContext<'_>, candidates: &mut Queue) -> Result<(), Stop>;
+
+    /// Returns the memory that it has allocated for entries so far.
+    fn bytes(&self) -> usize {
+        0
+    }
 
     /// Declares that the search needs this many more rows than it did.
     fn widen(&mut self, _rows: usize) {}

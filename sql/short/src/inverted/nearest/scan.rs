@@ -140,9 +140,10 @@ impl NearestScan {
         } else {
             cx.work.count(EXPANSION_UNITS)?;
             cx.work.allow(EXPANSION_UNITS);
-            let before = progress.candidates.capacity();
+            let bytes = |queue: &Queue| queue.capacity() * size_of::<(Rank, RowKey)>();
+            let before = bytes(&progress.candidates) + frontier.bytes();
             let expanded = frontier.expand(cx.exec, &mut progress.candidates);
-            progress.memory.charge(cx, (progress.candidates.capacity() - before) * size_of::<(Rank, RowKey)>())?;
+            progress.memory.charge(cx, bytes(&progress.candidates) + frontier.bytes() - before)?;
             expanded?;
         }
         Ok(Phase::Choose)

@@ -59,6 +59,18 @@ fn dot_product(a: &[u8], b: &[u8]) -> i32 {
     a.iter().zip(b).map(|(a, b)| sum(a, b)).fold(sum(a_rest, b_rest), i32::wrapping_add)
 }
 
+/// Like [`dot_product`], for an operand whose signs have already been extended.
+#[inline(never)]
+fn wide_dot_product(a: &[i16], b: &[u8]) -> i32 {
+    #[inline]
+    fn sum(a: &[i16], b: &[u8]) -> i32 {
+        let term = |(a, b): (&i16, &u8)| i32::from(*a) * i32::from(b.cast_signed());
+        a.iter().zip(b).map(term).fold(0, i32::wrapping_add)
+    }
+    let ((a, a_rest), (b, b_rest)) = (a.as_chunks::<32>(), b.as_chunks::<32>());
+    a.iter().zip(b).map(|(a, b)| sum(a, b)).fold(sum(a_rest, b_rest), i32::wrapping_add)
+}
+
 /// A parsed code.
 #[derive(Clone, Copy)]
 pub(super) struct Code<'a> {
@@ -82,7 +94,7 @@ impl<'a> Code<'a> {
     }
 
     #[inline]
-    pub(super) fn product(self, other: Code<'_>) -> f64 {
+    fn product(self, other: Code<'_>) -> f64 {
         self.scale * other.scale * f64::from(dot_product(self.steps, other.steps))
     }
 
@@ -90,38 +102,75 @@ impl<'a> Code<'a> {
     pub(super) fn squared_distance(self, other: Code<'_>) -> f64 {
         (self.square + other.square - 2.0 * self.product(other)).max(0.0)
     }
+}
 
-    /// Returns a lower bound of the distance from its vector to every vector whose code is at least as near to the
-    /// centroid `own` as to `rival`. Those lie beyond the plane halfway between the centroids.
-    pub(super) fn partition_bound(self, own: Code<'_>, rival: Code<'_>, metric: Metric) -> f64 {
-        let rounding = 1e-9 * (self.square + own.square + rival.square) + f64::MIN_POSITIVE;
-        let excess = self.squared_distance(own) - self.squared_distance(rival) - rounding;
-        let to_plane = excess / (2.0 * (own.squared_distance(rival) + rounding).sqrt());
-        // The error of a code is below this multiple of its greatest element, which exceeds ours by at most the distance.
-        let error = (self.steps.len() as f64).sqrt() * (0.5 / 127.0 + 3.0 * ROUNDING);
-        let euclidean = (to_plane - self.error - error * 127.0 * self.scale) / (1.0 + error);
-        match metric {
-            _ if self.steps.len() != own.steps.len() => f64::NEG_INFINITY,
-            Metric::Cosine => euclidean.max(0.0).powi(2) / 2.0 - ROUNDING,
-            Metric::L2 | Metric::L1 => euclidean,
-            _ => f64::NEG_INFINITY,
-        }
+/// The code of a search's operand, prepared for comparisons with many others.
+pub(super) struct Query {
+    metric: Metric,
+    scale: f64,
+    error: f64,
+    square: f64,
+    length: f64,
+    steps: Vec<i16>,
+}
+
+impl Query {
+    /// Returns `None` if the operand has no code.
+    pub(super) fn new(operand: &Datum, metric: Metric) -> Option<Self> {
+        let stored = encode(operand, metric)?;
+        let Code { scale, error, square, steps } = Code::parse(&stored).ok()?;
+        let steps = steps.iter().map(|step| i16::from(step.cast_signed())).collect();
+        Some(Self { metric, scale, error, square, length: square.sqrt(), steps })
     }
 
-    /// Returns a lower bound of the distance between the vectors of two codes.
-    pub(super) fn distance_bound(self, other: Code<'_>, metric: Metric) -> f64 {
-        let (own_length, other_length) = (self.square.sqrt(), other.square.sqrt());
-        let (own_error, other_error) = (self.error + ROUNDING * own_length, other.error + ROUNDING * other_length);
+    #[inline]
+    pub(super) fn product(&self, other: Code<'_>) -> f64 {
+        self.scale * other.scale * f64::from(wide_dot_product(&self.steps, other.steps))
+    }
+
+    #[inline]
+    pub(super) fn squared_distance(&self, other: Code<'_>) -> f64 {
+        (self.square + other.square - 2.0 * self.product(other)).max(0.0)
+    }
+
+    /// Returns, for each centroid, a lower bound of the distance to every vector whose code is nearest to it. Those lie
+    /// beyond the plane halfway between that centroid and the one that is nearest to the query.
+    pub(super) fn partition_bounds(&self, centroids: &[Code<'_>]) -> Vec<f64> {
+        let distances: Vec<f64> = centroids.iter().map(|own| self.squared_distance(*own)).collect();
+        let pairs = || centroids.iter().zip(&distances);
+        let Some((rival, least)) = pairs().min_by(|a, b| a.1.total_cmp(b.1)) else { return Vec::new() };
+        // The error of a code is below this multiple of its greatest element, which exceeds ours by at most the distance.
+        let error = (self.steps.len() as f64).sqrt() * (0.5 / 127.0 + 3.0 * ROUNDING);
+        let bound = |(own, distance): (&Code<'_>, &f64)| {
+            let rounding = 1e-9 * (self.square + own.square + rival.square) + f64::MIN_POSITIVE;
+            let to_plane = (distance - least - rounding) / (2.0 * (own.squared_distance(*rival) + rounding).sqrt());
+            let euclidean = (to_plane - self.error - error * 127.0 * self.scale) / (1.0 + error);
+            match self.metric {
+                _ if self.steps.len() != own.steps.len() => f64::NEG_INFINITY,
+                Metric::Cosine => euclidean.max(0.0).powi(2) / 2.0 - ROUNDING,
+                Metric::L2 | Metric::L1 => euclidean,
+                _ => f64::NEG_INFINITY,
+            }
+        };
+        pairs().map(bound).collect()
+    }
+
+    /// Returns a lower bound of the distance between the operand and the vector of a code.
+    #[inline]
+    pub(super) fn distance_bound(&self, other: Code<'_>) -> f64 {
+        let other_length = other.square.sqrt();
+        let (own_error, other_error) = (self.error + ROUNDING * self.length, other.error + ROUNDING * other_length);
         let euclidean = || self.squared_distance(other).sqrt() - own_error - other_error;
-        match metric {
+        match self.metric {
             // The true distance raises the error.
             _ if self.steps.len() != other.steps.len() => f64::NEG_INFINITY,
             Metric::Cosine => euclidean().max(0.0).powi(2) / 2.0 - ROUNDING,
             Metric::NegativeInnerProduct => {
-                -self.product(other) - own_length * other_error - (other_length + other_error) * own_error
+                -self.product(other) - self.length * other_error - (other_length + other_error) * own_error
             }
             Metric::L1 => {
-                let sum: f64 = self.elements().zip(other.elements()).map(|(a, b)| f64::from((a - b).abs())).sum();
+                let elements = self.steps.iter().map(|step| self.scale as f32 * f32::from(*step));
+                let sum: f64 = elements.zip(other.elements()).map(|(a, b)| f64::from((a - b).abs())).sum();
                 sum - (self.steps.len() as f64).sqrt() * (own_error + other_error)
             }
             _ => euclidean(),

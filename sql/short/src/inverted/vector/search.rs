@@ -12,11 +12,11 @@ use cairn_sql_types::functions::by_name;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::packed::vector::Metric;
 use cairn_sql_types::{Datum, SqlError};
-use cairn_txn::Direction;
+use cairn_txn::{Direction, TxnCursor};
 use smallvec::SmallVec;
 
-use super::code::{Code, encode};
-use super::kmeans::{centroids, nearest};
+use super::code::{Code, Query};
+use super::kmeans::centroids;
 use super::{CODED, NULL, UNCODED, VectorTree, centroids_key, entry_key};
 use crate::api::{ExecContext, Stop};
 use crate::inverted::nearest::{Frontier, NULL_RANK, Queue, Rank};
@@ -76,16 +76,69 @@ impl Run {
     }
 }
 
+/// The entries that one step has read. They become candidates only when the search reaches the nearest of them, which
+/// for most batches never happens.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Batch {
+    least: Rank,
+    /// The concatenated keys of the entries.
+    keys: Vec<u8>,
+    /// The rank of each entry, and the end of its key.
+    entries: Vec<(Rank, usize)>,
+}
+
+impl Batch {
+    fn key(&self, at: usize) -> &[u8] {
+        &self.keys[at.checked_sub(1).map_or(0, |before| self.entries[before].1)..self.entries[at].1]
+    }
+
+    /// Appends a step's entries, and returns whether the cursor has ended. After an error, the batch remains valid.
+    fn fill(&mut self, cursor: &mut TxnCursor<'_>, query: Option<&Query>, bytes: &mut usize) -> Result<bool, Stop> {
+        while self.entries.len() < STEP_ENTRIES {
+            let Some(entry) = cursor.next()? else { return Ok(true) };
+            let rank = match (entry.key, query) {
+                ([CODED, ..], Some(query)) => float_ordinal(query.distance_bound(Code::parse(entry.value)?)),
+                ([NULL, ..], _) => NULL_RANK,
+                _ => 0,
+            };
+            if self.entries.is_empty() {
+                self.entries.reserve(STEP_ENTRIES / 2);
+                self.keys.reserve(STEP_ENTRIES / 2 * entry.key.len());
+            }
+            self.keys.extend_from_slice(entry.key);
+            self.entries.push((rank, self.keys.len()));
+            self.least = self.least.min(rank);
+            *bytes += entry.key.len() + entry.value.len();
+        }
+        Ok(false)
+    }
+
+    fn unpack(&self, candidates: &mut Queue) -> Result<(), SqlError> {
+        for (at, (rank, _)) in self.entries.iter().enumerate() {
+            let key = match self.key(at) {
+                [CODED, depth, rest @ ..] => rest.get(usize::from(*depth)..).ok_or_else(damaged)?,
+                [UNCODED | NULL, key @ ..] => key,
+                _ => return Err(damaged()),
+            };
+            candidates.push(Reverse((*rank, RowKey::from_slice(key))));
+        }
+        Ok(())
+    }
+}
+
 pub(in crate::inverted) struct VectorSearch {
     tree: VectorTree,
     /// The code of the operand, if it has one.
-    query: Option<Vec<u8>>,
+    query: Option<Query>,
     /// The runs to read, the next one last. The first is that of NULL, which follows all partitions.
     runs: Vec<Run>,
     /// The partitions of the current depth that remain to be expanded, and the children of the others.
     beam: Vec<Partition>,
     children: Vec<Partition>,
     partitions: BinaryHeap<Reverse<Partition>>,
+    batches: BinaryHeap<Reverse<Batch>>,
+    /// The memory of all batches so far.
+    batch_bytes: usize,
     /// The number of entries to read at least, if the search is approximate.
     budget: Option<usize>,
     wanted_rows: usize,
@@ -95,7 +148,7 @@ pub(in crate::inverted) struct VectorSearch {
 
 impl VectorSearch {
     pub(in crate::inverted) fn new(space: SpaceId, metric: Metric, operand: &Datum, budget: Option<usize>) -> Self {
-        let query = encode(operand, metric);
+        let query = Query::new(operand, metric);
         let budget = budget.filter(|_| query.is_some());
         let kinds = [NULL, UNCODED].into_iter().chain(budget.is_none().then_some(CODED));
         Self {
@@ -105,6 +158,8 @@ impl VectorSearch {
             beam: budget.map(|_| Partition::default()).into_iter().collect(),
             children: Vec::new(),
             partitions: BinaryHeap::new(),
+            batches: BinaryHeap::new(),
+            batch_bytes: 0,
             budget,
             wanted_rows: 0,
             read_entries: 0,
@@ -127,24 +182,24 @@ impl VectorSearch {
 
     fn children_of(&self, exec: &ExecContext<'_>, parent: &Partition) -> Result<Vec<Partition>, Stop> {
         let (Some(query), false) = (&self.query, parent.is_expanded) else { return Ok(Vec::new()) };
-        let (query, mut stored) = (Code::parse(query)?, Vec::new());
+        let mut stored = Vec::new();
         // The transaction's own entries can be below a split that its snapshot does not include.
         let reading = if self.budget.is_some() && exec.txn.has_writes() { Reading::Locked } else { Reading::Snapshot };
         if !self.tree.get(exec.shard, exec.txn, reading, &centroids_key(&parent.path), &mut stored)? {
             return Ok(Vec::new());
         }
         let centroids = centroids(&stored)?;
-        let rival = self.budget.is_none().then(|| centroids[nearest(&centroids, query)]);
-        let child = |(centroid, at): (Code<'_>, u8)| Partition {
-            rank: match (rival, self.tree.metric) {
-                (Some(rival), metric) => float_ordinal(query.partition_bound(centroid, rival, metric)).max(parent.rank),
-                (None, Metric::NegativeInnerProduct) => float_ordinal(-query.product(centroid)),
-                (None, _) => float_ordinal(query.squared_distance(centroid)),
-            },
+        let (distances, least): (Vec<f64>, Rank) = match (self.budget, self.tree.metric) {
+            (None, _) => (query.partition_bounds(&centroids), parent.rank),
+            (_, Metric::NegativeInnerProduct) => (centroids.iter().map(|own| -query.product(*own)).collect(), 0),
+            _ => (centroids.iter().map(|own| query.squared_distance(*own)).collect(), 0),
+        };
+        let child = |(distance, at): (f64, u8)| Partition {
+            rank: float_ordinal(distance).max(least),
             path: parent.path.iter().copied().chain([at]).collect(),
             is_expanded: false,
         };
-        Ok(centroids.into_iter().zip(0..=u8::MAX).map(child).collect())
+        Ok(distances.into_iter().zip(0..=u8::MAX).map(child).collect())
     }
 
     /// Expands one partition of the beam. After the last one, the nearest children form the beam.
@@ -176,36 +231,24 @@ impl VectorSearch {
     }
 
     /// Reads entries of the last run, and returns whether it has ended.
-    fn read_run(&mut self, exec: &ExecContext<'_>, candidates: &mut Queue) -> Result<bool, Stop> {
+    fn read_run(&mut self, exec: &ExecContext<'_>) -> Result<bool, Stop> {
         let Some(Run { resume, end }) = self.runs.last_mut() else { return Ok(true) };
-        let (start, query) = (resume.clone(), self.query.as_deref().map(Code::parse).transpose()?);
         let mut cursor =
-            exec.shard.scan(exec.txn, self.tree.space, key_range(&start, end.as_deref()), Direction::Forward)?;
-        for _ in 0..STEP_ENTRIES {
-            let Some(entry) = cursor.next()? else { return Ok(true) };
-            let (rank, key) = match entry.key {
-                [CODED, depth, rest @ ..] => {
-                    let code = Code::parse(entry.value)?;
-                    let rank = query.map_or(0, |query| float_ordinal(query.distance_bound(code, self.tree.metric)));
-                    self.read_entries += 1;
-                    (rank, rest.get(usize::from(*depth)..).ok_or_else(damaged)?)
-                }
-                [UNCODED, key @ ..] => (0, key),
-                [NULL, key @ ..] => (NULL_RANK, key),
-                _ => return Err(damaged().into()),
-            };
-            candidates.push(Reverse((rank, RowKey::from_slice(key))));
-            self.read_bytes += entry.key.len() + entry.value.len();
-            resume.clear();
-            resume.extend_from_slice(entry.key);
-            resume.push(0);
+            exec.shard.scan(exec.txn, self.tree.space, key_range(resume, end.as_deref()), Direction::Forward)?;
+        let mut batch = Batch { least: NULL_RANK, keys: Vec::new(), entries: Vec::new() };
+        let has_ended = batch.fill(&mut cursor, self.query.as_ref(), &mut self.read_bytes);
+        drop(cursor);
+        if let Some(last) = batch.entries.len().checked_sub(1) {
+            *resume = [batch.key(last), &[0]].concat();
+            self.read_entries += if resume[0] == CODED { batch.entries.len() } else { 0 };
+            self.batch_bytes += batch.keys.capacity() + batch.entries.capacity() * size_of::<(Rank, usize)>();
+            self.batches.push(Reverse(batch));
         }
-        Ok(false)
+        has_ended
     }
-}
 
-impl Frontier for VectorSearch {
-    fn bound(&self) -> Option<Rank> {
+    /// Returns the bound of the entries that are not in a batch yet.
+    fn unread_bound(&self) -> Option<Rank> {
         if !self.beam.is_empty() || self.runs.len() > 1 {
             Some(0)
         } else if self.partitions.is_empty() {
@@ -216,8 +259,23 @@ impl Frontier for VectorSearch {
             Some(if self.read_entries < self.entries_wanted() { 0 } else { float_ordinal(f64::MAX) })
         }
     }
+}
+
+impl Frontier for VectorSearch {
+    fn bound(&self) -> Option<Rank> {
+        self.batches.peek().map(|Reverse(batch)| batch.least).into_iter().chain(self.unread_bound()).min()
+    }
+
+    fn bytes(&self) -> usize {
+        self.batch_bytes
+    }
 
     fn expand(&mut self, exec: &ExecContext<'_>, candidates: &mut Queue) -> Result<(), Stop> {
+        if self.batches.peek().map(|Reverse(batch)| batch.least) == self.bound()
+            && let Some(Reverse(batch)) = self.batches.pop()
+        {
+            return Ok(batch.unpack(candidates)?);
+        }
         if self.budget.is_none() && self.read_bytes > EXACT_BYTES_MAX && exec.limits.parts_escalate {
             return Err(Stop::Slow);
         }
@@ -227,7 +285,7 @@ impl Frontier for VectorSearch {
         if self.runs.len() == 1 {
             self.open_partition(exec)?;
         }
-        if self.read_run(exec, candidates)? {
+        if self.read_run(exec)? {
             self.runs.pop();
         }
         Ok(())
