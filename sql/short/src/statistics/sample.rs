@@ -68,7 +68,10 @@ impl SampleSlot {
     /// engine's count, and `changes` is the running count of changed rows.
     pub fn is_outdated(&self, table: &Table, rows: u64, changes: u64) -> bool {
         self.get().is_none_or(|sample| {
-            let changed = changes.abs_diff(sample.changes).max(rows.abs_diff(sample.engine_rows));
+            // An engine's rough estimate also moves with compactions and with other tables, so it must double or halve.
+            let is_rough = sample.engine_rows.abs_diff(sample.rows) > sample.rows / 20;
+            let noise = if is_rough { rows.min(sample.engine_rows) } else { 0 };
+            let changed = changes.abs_diff(sample.changes).max(rows.abs_diff(sample.engine_rows).saturating_sub(noise));
             !sample.has_definition(table) || changed > 50 + sample.rows / 5
         })
     }
