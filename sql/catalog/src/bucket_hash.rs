@@ -5,7 +5,7 @@ use cairn_sql_types::SqlError;
 use serde::{Deserialize, Serialize};
 
 use crate::schema::Table;
-use crate::snapshot::Catalog;
+use crate::snapshot::{Catalog, tables_with_options};
 
 /// The name of the parameter.
 pub const DISTRIBUTION_HASH: &str = "distribution_hash";
@@ -40,7 +40,7 @@ impl Table {
 
 /// Refuses the parameter in a partition tree, whose tables share a placement but not their storage parameters.
 pub fn check_bucket_hashes(catalog: &Catalog) -> Result<(), SqlError> {
-    match catalog.tables().any(|table| table.is_in_partition_tree() && table.bucket_hash().is_some()) {
+    match tables_with_options(catalog).any(|table| table.is_in_partition_tree() && table.bucket_hash().is_some()) {
         true => Err(SqlError::unsupported("distribution_hash in a partitioned table or a partition")),
         false => Ok(()),
     }

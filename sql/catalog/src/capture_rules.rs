@@ -75,6 +75,13 @@ pub fn received(table: &Table) -> Option<&str> {
     table.options.iter().find(|(name, _)| name == CAPTURE_OPTION).map(|(_, value)| value.as_str())
 }
 
+/// Returns whether a catalog change gives a table new rules.
+#[doc(hidden)]
+pub fn receives_rules(before: &Catalog, after: &Catalog) -> bool {
+    let mut with_rules = crate::snapshot::tables_with_options(after).filter(|table| received(table).is_some());
+    with_rules.any(|table| before.table(table.oid).is_none_or(|old| received(old) != received(table)))
+}
+
 /// Returns whether a table is distributed and published. The replicas of a global table capture nothing.
 pub fn is_captured_on_shards(catalog: &Catalog, table: &Arc<Table>) -> bool {
     !table.clusters.is_empty() && catalog.publishing(table).next().is_some()

@@ -6,7 +6,7 @@
 use cairn_sql_types::{SqlError, SqlState, TypeId};
 
 use crate::schema::{Distribution, ForeignAction, Table};
-use crate::snapshot::Catalog;
+use crate::snapshot::{Catalog, tables_with_options};
 use crate::trigger::Event;
 
 /// The storage parameter that names the column.
@@ -31,7 +31,7 @@ impl Table {
 
 /// Checks the definitions of all tables with expiring rows.
 pub fn check_expiring_tables(catalog: &Catalog) -> Result<(), SqlError> {
-    for table in catalog.tables() {
+    for table in tables_with_options(catalog) {
         let Some(name) = table.expiry_column_name() else { continue };
         if table.column(name).is_none_or(|(_, column)| column.ty.id != TypeId::TIMESTAMPTZ) {
             let message =

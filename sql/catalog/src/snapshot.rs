@@ -38,6 +38,8 @@ pub struct Catalog {
     used_by_defaults: SharedMap<Oid, Vec<Oid>>,
     /// The tables that depend on user-defined types, so that changing a type need not scan all tables.
     typed: SharedMap<Oid, Oid>,
+    /// The tables that have storage parameters, which every DDL statement checks.
+    with_options: SharedMap<Oid, Oid>,
     /// For each partitioned table the bounds of its partitions.
     pub(crate) partitions: SharedMap<Oid, Arc<Partitions>>,
     /// For each inheritance parent its children.
@@ -252,6 +254,9 @@ impl Catalog {
         if table.names_user_types() || table.partitioning.of_type.is_some() {
             self.typed.insert(table.oid, table.oid);
         }
+        if !table.options.is_empty() {
+            self.with_options.insert(table.oid, table.oid);
+        }
         if table.rewritten_at == Timestamp::MAX {
             self.rewritten.push(table.oid);
         }
@@ -276,6 +281,7 @@ impl Catalog {
         }
         self.views.remove(&oid);
         self.typed.remove(&oid);
+        self.with_options.remove(&oid);
         match relation {
             Relation::Table(table) => {
                 self.unlink_partition(&table);
@@ -419,6 +425,11 @@ impl Catalog {
         let relations = oids.filter_map(|oid| self.relations.get(oid));
         relations.filter(|relation| !matches!(relation, Relation::Index(..) | Relation::PrimaryKey(_)))
     }
+}
+
+/// Returns the tables that have storage parameters, without visiting the others.
+pub(crate) fn tables_with_options(catalog: &Catalog) -> impl Iterator<Item = &Arc<Table>> {
+    catalog.with_options.values().filter_map(|oid| catalog.table(*oid))
 }
 
 /// Returns the sequences that a table's defaults name, as in `nextval('16385'::regclass)`.

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use cairn_sql_binder::tree::Expr;
-use cairn_sql_catalog::capture_rules::{CAPTURE_OPTION, is_captured_on_shards, received};
+use cairn_sql_catalog::capture_rules::{CAPTURE_OPTION, is_captured_on_shards, receives_rules};
 use cairn_sql_catalog::replication_slot::{PartialCopy, Point, Source};
 use cairn_sql_catalog::{Catalog, CatalogError, edit};
 use cairn_sql_types::{SqlError, SqlState};
@@ -55,8 +55,7 @@ fn needed_by(catalog: &Catalog) -> BTreeSet<&str> {
 /// Prepares for the catalog that a DDL statement has produced. Its shards become sources before it can commit.
 pub fn follow_ddl(backend: &Backend, before: &Catalog, catalog: &Catalog) -> Result<(), SqlError> {
     let (core, sources) = (&backend.core, &backend.core.slots.sources);
-    let mut with_rules = catalog.tables().filter(|table| received(table).is_some());
-    if with_rules.any(|table| before.table(table.oid).is_none_or(|old| received(old) != received(table))) {
+    if receives_rules(before, catalog) {
         if !backend.is_participant() {
             let message = format!("parameter \"{CAPTURE_OPTION}\" is reserved for coordinators");
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
