@@ -60,6 +60,8 @@ pub(crate) struct CatalogLease {
     pub(crate) enforces_constraints: RefCell<BTreeMap<u64, bool>>,
     /// Likewise [`Hello::reads_placement_format_2`].
     pub(crate) reads_placement_format_2: RefCell<BTreeMap<u64, bool>>,
+    /// Likewise [`Hello::reads_copy_records`].
+    pub(crate) reads_copy_records: RefCell<BTreeMap<u64, bool>>,
 }
 
 impl CatalogLease {
@@ -201,6 +203,10 @@ pub(crate) fn grant(replica: &Rc<Replica>, core: &Rc<Core>, raft_lease: Lease, t
     let watched = Rc::downgrade(replica);
     server.watch_placement_formats(Box::new(move || {
         watched.upgrade().and_then(|own| outdated_member(&own, &own.catalog_lease.reads_placement_format_2))
+    }));
+    let watched = Rc::downgrade(replica);
+    server.watch_copy_records(Box::new(move || {
+        watched.upgrade().and_then(|own| outdated_member(&own, &own.catalog_lease.reads_copy_records))
     }));
     let leader = Rc::new(CatalogLeader { replica: replica.clone(), core: Rc::downgrade(core), raft_lease, server });
     tokio::task::spawn_local(async move {

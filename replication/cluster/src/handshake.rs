@@ -76,6 +76,9 @@ pub(crate) struct Hello {
     /// Whether the sender reads shared placements, split buckets and moves with cursors.
     #[serde(default)]
     pub(crate) reads_placement_format_2: bool,
+    /// Whether the sender, as leader, drops the shards' unused copies of types and routines.
+    #[serde(default)]
+    pub(crate) reads_copy_records: bool,
     /// Whether the sender can load a snapshot with history.
     #[serde(default)]
     pub(crate) reads_history: bool,
@@ -418,6 +421,7 @@ pub(crate) async fn dial(
         key_format: Some(cairn_sql_session::KEY_FORMAT),
         enforces_constraints: true,
         reads_placement_format_2: true,
+        reads_copy_records: true,
         hosts_shards: true,
         reads_history: true,
         arbiter_of: arbiter_of.map(str::to_owned),

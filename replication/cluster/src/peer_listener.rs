@@ -161,6 +161,8 @@ impl PeerListener {
                     .insert(from, incoming.hello.enforces_constraints);
                 let placement_readers = &self.replica.catalog_lease.reads_placement_format_2;
                 placement_readers.borrow_mut().insert(from, incoming.hello.reads_placement_format_2);
+                let record_readers = &self.replica.catalog_lease.reads_copy_records;
+                record_readers.borrow_mut().insert(from, incoming.hello.reads_copy_records);
                 let source = access_sync::source(&self.identity.cluster, from);
                 let _declared =
                     incoming.hello.access.take().map(|policy| self.replica.router.access.declare(source, policy));

@@ -188,6 +188,14 @@ impl Deparser<'_, '_> {
         }
         if let Some(operator) = operator_of(function, args) {
             return Ok(match args {
+                // The symbol alone would mean the operator of `intarray`.
+                [left, right]
+                    if matches!(function.name, "arraycontains" | "arraycontained" | "arrayoverlap")
+                        && left.ty().id.element() == Some(TypeId::INT4)
+                        && self.binder.catalog.extension("intarray").is_some() =>
+                {
+                    format!("({} OPERATOR(pg_catalog.{}) {})", self.expr(left)?, operator.name, self.expr(right)?)
+                }
                 [left, right] => format!("({} {} {})", self.expr(left)?, symbol(operator), self.expr(right)?),
                 [arg] => format!("({} {})", symbol(operator), self.expr(arg)?),
                 _ => return Err(SqlError::internal("an operator has one or two operands")),

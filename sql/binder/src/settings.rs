@@ -93,6 +93,13 @@ pub struct BindSettings {
     pub transition_tables: Option<(Arc<Trigger>, Arc<Table>)>,
 }
 
+impl BindSettings {
+    /// An entry of a participant's `search_path` that hides the operators of `intarray`, which replace built-in ones. A
+    /// shared replica set may have the extension for another database. Earlier releases skip it as a missing schema.
+    #[doc(hidden)]
+    pub const WITHOUT_INTARRAY: &str = "$without_intarray";
+}
+
 impl Default for BindSettings {
     fn default() -> Self {
         Self {

@@ -19,8 +19,11 @@ use crate::object_locks::WrittenRow;
 use crate::schema::{Index, Oid, Relation, Table};
 use crate::shared_map::SharedMap;
 use crate::snapshot::Catalog;
-use crate::spaces::{Kind, parse_object_key};
+use crate::spaces::{Kind, object_key, parse_object_key, table_lock_key};
 use crate::temporary::VERSIONS_BITS;
+
+/// The number of attached partitions that older snapshots skip. Reaching an earlier one needs a newer snapshot.
+const ATTACHED_MAX: usize = 64;
 
 /// The catalog row of an object, or of its comments or privileges.
 #[derive(Clone, Copy, Debug)]
@@ -54,13 +57,19 @@ pub(crate) struct Uncommitted {
     base: u64,
     /// By its key: each changed row, and the greatest impact of its changes.
     rows: SharedMap<Vec<u8>, (RowId, Impact)>,
+    /// The partitions that it has attached without excluding the users of their parents.
+    pub(crate) attached: Vec<Oid>,
+    /// See [`assumes_no_shards`].
+    pub(crate) assumes_no_shards: bool,
     pub(crate) edit: CurrentEdit,
 }
 
 /// The part of [`Uncommitted`] that each [`Edit`](crate::Edit) starts anew.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CurrentEdit {
-    /// The tables whose changes are compatible.
+    /// See [`Edit::spare_ancestors`].
+    pub(crate) spares_ancestors: bool,
+    /// The tables whose changes are compatible, and the other objects whose changes do not affect their dependents.
     pub(crate) compatible: Vec<Oid>,
     /// Those of them whose changes are additive.
     pub(crate) additive: Vec<Oid>,
@@ -79,6 +88,15 @@ impl Uncommitted {
     pub(crate) fn record(&mut self, key: &[u8], written: WrittenRow) {
         let impact = self.rows.get(key).map_or(written.impact, |(_, earlier)| written.impact.max(*earlier));
         self.rows.insert(key.to_vec(), (written.id, impact));
+        let RowId { kind, oid, .. } = written.id;
+        let is_beside_dependents = match kind {
+            Kind::Publication | Kind::Object => true,
+            Kind::Schema | Kind::Type | Kind::Routine | Kind::Collation | Kind::Extension => {
+                self.edit.compatible.contains(&oid)
+            }
+            _ => false,
+        };
+        self.assumes_no_shards |= self.edit.spares_ancestors && is_beside_dependents;
         self.edit.written.push(written);
     }
 }
@@ -89,12 +107,21 @@ pub(crate) struct ChangeTimes {
     last_compatible: Timestamp,
     /// For each changed table, its last change that was not compatible.
     last_exclusive: SharedMap<Oid, Timestamp>,
+    /// The last partitions of [`Uncommitted::attached`], the newest first.
+    attached: Arc<Vec<(Timestamp, Oid)>>,
 }
 
 /// Returns whether a private catalog lacks changes of the committed catalog with this version.
 #[inline]
 pub fn is_behind(private: &Catalog, committed: u64) -> bool {
     private.uncommitted.as_ref().is_some_and(|own| own.base != committed)
+}
+
+/// Replaces a table in a private catalog so that merges keep it. The transaction must write its row before it commits.
+pub fn stage_table(private: &mut Catalog, table: Table) {
+    let id = RowId { kind: Kind::Table, oid: table.oid, class: Oid(0) };
+    Uncommitted::of(private).rows.insert(object_key(id.kind, id.oid), (id, Impact::Exclusive));
+    private.put_table(table);
 }
 
 /// Makes a private catalog a committed one.
@@ -105,6 +132,11 @@ pub fn clear(catalog: &mut Catalog) {
 /// Records that the changes commit at `at`.
 pub(crate) fn stamp(catalog: &mut Catalog, at: Timestamp) {
     let Some(own) = catalog.uncommitted.take() else { return };
+    for partition in &own.attached {
+        let attached = Arc::make_mut(&mut catalog.change_times.attached);
+        attached.insert(0, (at, *partition));
+        attached.truncate(ATTACHED_MAX);
+    }
     for (id, impact) in own.rows.values().filter(|(id, _)| id.kind == Kind::Table) {
         let Some(table) = catalog.table(id.oid).cloned() else {
             catalog.change_times.last_exclusive.remove(&id.oid);
@@ -135,6 +167,32 @@ pub fn last_compatible_change(catalog: &Catalog) -> Timestamp {
 pub fn compatible_table(catalog: &Catalog, table: Oid, snapshot: Timestamp) -> Option<&Arc<Table>> {
     let last_exclusive = *catalog.change_times.last_exclusive.get(&table)?;
     catalog.table(table).filter(|table| last_exclusive.max(table.rewritten_at) <= snapshot)
+}
+
+/// Returns whether a change of a table that was not compatible has committed after a snapshot.
+pub fn has_exclusive_change(catalog: &Catalog, table: Oid, snapshot: Timestamp) -> bool {
+    catalog.change_times.last_exclusive.get(&table).is_some_and(|at| *at > snapshot)
+        || catalog.table(table).is_some_and(|own| own.rewritten_at > snapshot && own.rewritten_at != Timestamp::MAX)
+}
+
+/// Returns whether the transaction of a private catalog has changed or dropped a permanent table.
+pub fn has_own_change(catalog: &Catalog, table: Oid) -> bool {
+    catalog.uncommitted.as_ref().is_some_and(|own| own.rows.get(table_lock_key(table).as_slice()).is_some())
+}
+
+/// Returns whether a transaction has made a change that a concurrently created shard would miss.
+pub fn assumes_no_shards(private: &Catalog) -> bool {
+    private.uncommitted.as_ref().is_some_and(|own| own.assumes_no_shards)
+}
+
+/// Returns a catalog in which scans skip the partitions that were attached after a snapshot, if there are any.
+pub fn without_later_partitions(catalog: &Catalog, snapshot: Timestamp) -> Option<Catalog> {
+    let later = catalog.change_times.attached.iter().take_while(|(at, _)| *at > snapshot);
+    let mut earlier = None;
+    for partition in later.filter_map(|(_, oid)| catalog.table(*oid)) {
+        earlier.get_or_insert_with(|| catalog.clone()).unlink_partition(partition);
+    }
+    earlier
 }
 
 /// Returns whether an index has its entries at a snapshot. That of the transaction that creates it always has them.
@@ -168,6 +226,8 @@ pub fn merge(private: &Catalog, committed: &Catalog) -> Catalog {
     let mut merged = committed.clone();
     let Some(own) = &private.uncommitted else { return merged };
     Uncommitted::of(&mut merged).rows = own.rows.clone();
+    Uncommitted::of(&mut merged).attached.clone_from(&own.attached);
+    Uncommitted::of(&mut merged).assumes_no_shards = own.assumes_no_shards;
     merged.renew_version();
     let replaced = own.rows.values().filter(|(_, impact)| *impact != Impact::Additive);
     let mut rows: Vec<RowId> = replaced.map(|(id, _)| *id).collect();

@@ -5,21 +5,24 @@
 //! | lock on | mode | prevents |
 //! |---|---|---|
 //! | a changed or dropped object | `Update` | other changes, and new dependents |
-//! | a table with a [compatible](crate::changes) change | `NoKeyUpdate` | other changes |
+//! | a table with a [compatible](crate::changes) change; an object whose change ignores its dependents | `NoKeyUpdate` | other changes |
 //! | a table with an additive change | `KeyShare`; `NoKeyUpdate` at commit | a lost index |
-//! | each object and role that the row refers to | `KeyShare` | dropping or altering it |
+//! | each object and role that the row refers to | `KeyShare` | the changes that take `Update` |
+//! | the routines of a new index; the schemas that stored SQL names | `Share` | any change |
 //! | each new name | `Update` | a second object of that name |
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cairn_sql_types::TypeId;
+use cairn_sql_types::extension::ALL_TYPES;
 use cairn_sql_types::user::UserKind;
-use cairn_txn::{Lock, LockMode, Shard, Txn, TxnError, Wait};
+use cairn_txn::{Lock, LockMode, Shard, TableLockMode, TableLockTag, Txn, TxnError, Wait};
 
 use crate::changes::{CurrentEdit, Impact, RowId, Uncommitted};
 use crate::edit::Edit;
 use crate::error::CatalogError;
+use crate::lock_dependencies::{indexed_routines, named_schemas, used_extensions};
 use crate::schema::{Oid, Table};
 use crate::snapshot::Catalog;
 use crate::spaces::{COUNTERS, DDL_LOCK_KEY, Kind};
@@ -43,6 +46,16 @@ impl ObjectLock {
     /// The lock that all DDL of a database shares, and that excludes it.
     pub fn database(database: Oid) -> Self {
         Self::new(b'd', database, Oid(0), "")
+    }
+
+    /// The lock that the copies of a template share. It conflicts with every mode of [`Self::database`].
+    pub fn template(database: Oid) -> Self {
+        Self::new(b't', database, Oid(0), "")
+    }
+
+    /// The lock of the names of all casts, operators, event triggers and text search objects.
+    pub fn object_names(database: Oid) -> Self {
+        Self::new(Kind::Object as u8, database, Oid(0), "")
     }
 
     /// The lock of an object's definition.
@@ -80,18 +93,37 @@ impl ObjectLock {
         Self::new(b'r', database, schema, name)
     }
 
-    fn new(tag: u8, database: Oid, object: Oid, name: &str) -> Self {
+    pub(crate) fn new(tag: u8, database: Oid, object: Oid, name: &str) -> Self {
         Self([DDL_LOCK_KEY, &[tag], &database.0.to_be_bytes(), &object.0.to_be_bytes(), name.as_bytes()].concat())
+    }
+
+    /// Returns the additional request by which DDL and the copies of a template exclude each other. No two row lock
+    /// modes conflict only with each other.
+    fn copy_exclusion(&self) -> Option<(TableLockTag, TableLockMode)> {
+        let &[kind @ (b'd' | b't'), a, b, c, d, 0, 0, 0, 0] = self.0.strip_prefix(DDL_LOCK_KEY)? else { return None };
+        let mode = if kind == b'd' { TableLockMode::RowExclusive } else { TableLockMode::Share };
+        Some((TableLockTag { space: COUNTERS, key: [0, b't', a, b, c, d] }, mode))
     }
 
     /// Requests the lock.
     pub fn request(&self, shard: &mut Shard, txn: &mut Txn, mode: LockMode) -> Result<Lock, TxnError> {
+        if let Some((tag, mode)) = self.copy_exclusion()
+            && let queued @ Lock::Queued(_) = tag.lock_at_snapshot(shard, txn, mode, Wait::Wait)?
+        {
+            return Ok(queued);
+        }
         shard.lock_constraint(txn, COUNTERS, &self.0, mode, Wait::Wait)
+    }
+
+    /// Returns the mode in which a transaction holds the lock.
+    pub fn held_mode(&self, shard: &Shard, txn: &Txn) -> Option<LockMode> {
+        shard.lock_held(txn, COUNTERS, &self.0)
     }
 
     /// Returns whether a request would wait.
     pub fn would_wait(&self, shard: &Shard, txn: &Txn, mode: LockMode) -> bool {
         shard.would_wait(Some(txn), COUNTERS, &self.0, mode)
+            || self.copy_exclusion().is_some_and(|(tag, mode)| tag.would_wait(shard, Some(txn), mode))
     }
 }
 
@@ -129,12 +161,12 @@ fn defining_object(oid: Oid) -> Oid {
 
 /// Takes the locks of an edit of `before`, and returns the locked objects.
 pub fn lock_changes(edit: &mut Edit<'_>, before: &Catalog) -> Result<BTreeSet<Oid>, CatalogError> {
-    let CurrentEdit { written, dropped, .. } = std::mem::take(&mut Uncommitted::of(&mut edit.catalog).edit);
+    let CurrentEdit { written, dropped, compatible, .. } = std::mem::take(&mut Uncommitted::of(&mut edit.catalog).edit);
     if edit.temporary || !shares_catalog_lock(edit.shard, edit.txn) {
         return Ok(BTreeSet::new());
     }
     let mut objects = Vec::from_iter(dropped.into_iter().map(|oid| (defining_object(oid), LockMode::Update)));
-    let (mut locks, mut used) = (shard_locks(before, &edit.catalog, &written), BTreeSet::new());
+    let (mut locks, mut used) = (shard_locks(edit, before, &written), BTreeSet::new());
     for WrittenRow { id, impact, references: mut new } in written {
         let (old_names, new_names) = (names(before, id), names(&edit.catalog, id));
         locks.extend(new_names.difference(&old_names).map(|name| (name.clone(), LockMode::Update)));
@@ -143,8 +175,14 @@ pub fn lock_changes(edit: &mut Edit<'_>, before: &Catalog) -> Result<BTreeSet<Oi
             Kind::Acl => locks.extend(new.iter().map(|role| (ObjectLock::shared_object(*role), LockMode::KeyShare))),
             Kind::Comments | Kind::Placement => {}
             _ if impact == Impact::Additive => objects.push((id.oid, LockMode::KeyShare)),
-            _ if impact == Impact::Compatible => objects.push((id.oid, LockMode::NoKeyUpdate)),
+            _ if impact == Impact::Compatible || id.kind != Kind::Table && compatible.contains(&id.oid) => {
+                objects.push((id.oid, LockMode::NoKeyUpdate))
+            }
             _ => objects.push((id.oid, LockMode::Update)),
+        }
+        objects.extend(named_schemas(&edit.catalog, id, &new).into_iter().map(|schema| (schema, LockMode::Share)));
+        if let Some(old) = before.publications.iter().find(|own| id.kind == Kind::Publication && own.oid == id.oid.0) {
+            new = &new - &references(&stored::to_bytes(&**old)?);
         }
         if let Some(table) = edit.catalog.table(id.oid).filter(|_| id.kind == Kind::Table) {
             let old = before.table(id.oid);
@@ -152,11 +190,9 @@ pub fn lock_changes(edit: &mut Edit<'_>, before: &Catalog) -> Result<BTreeSet<Oi
                 // Other transactions already see these dependencies.
                 new = &new - &references(&stored::to_bytes(&StoredTable::of(old)?)?);
             }
-            // A function's body calls others by name, and none of them may change under an index.
-            if has_new_index_with_calls(table, old) {
-                new.extend(before.routines().map(|routine| routine.oid()));
-            }
+            objects.extend(indexed_routines(before, table, old).into_iter().map(|routine| (routine, LockMode::Share)));
         }
+        used.extend(used_extensions(&edit.catalog, id, &new));
         used.extend(new);
     }
     add_contained_types(before, &mut used);
@@ -172,10 +208,9 @@ pub fn lock_changes(edit: &mut Edit<'_>, before: &Catalog) -> Result<BTreeSet<Oi
 
 /// Returns the locks of what exists only while some distributed table uses it: shared placements, and the shards' copies
 /// of types and routines.
-fn shard_locks(before: &Catalog, after: &Catalog, written: &[WrittenRow]) -> Vec<(ObjectLock, LockMode)> {
-    let database = before.home.database;
-    let copies = crate::remote_ddl::dependency_locks(before, after, written).into_iter();
-    let mut locks = Vec::from_iter(copies.map(|(object, mode)| (ObjectLock::new(b'c', database, object, ""), mode)));
+fn shard_locks(edit: &Edit<'_>, before: &Catalog, written: &[WrittenRow]) -> Vec<(ObjectLock, LockMode)> {
+    let (database, after) = (before.home.database, &edit.catalog);
+    let mut locks = crate::remote_ddl::dependency_locks((&*edit.shard, &*edit.txn), before, after, written);
     let has_placement = |table: &Arc<Table>| after.placements.iter().any(|own| own.is_of(table));
     for WrittenRow { id, .. } in written {
         let mode = match id.kind {
@@ -186,11 +221,6 @@ fn shard_locks(before: &Catalog, after: &Catalog, written: &[WrittenRow]) -> Vec
         locks.push((ObjectLock::new(Kind::Placement as u8, database, Oid(0), ""), mode));
     }
     locks
-}
-
-fn has_new_index_with_calls(table: &Table, old: Option<&Arc<Table>>) -> bool {
-    let mut new = table.indexes.iter().filter(|index| old.is_none_or(|old| old.index(index.oid).is_none()));
-    new.any(|index| !index.called_routines().is_empty())
 }
 
 /// Adds the types that the types among `objects` contain. Changing one of them must find all columns that store it.
@@ -228,12 +258,17 @@ fn names(catalog: &Catalog, RowId { kind, oid, class }: RowId) -> BTreeSet<Objec
         Kind::Acl => catalog.stored_acl(class, oid).and_then(|own| {
             own.on_new.map(|defaults| name(defaults.schema, &format!("{}{}", defaults.kind, own.owner)))
         }),
-        // Other kinds are named under the exclusive lock of their database.
+        Kind::Publication => catalog.publications.iter().find(|own| own.oid == oid.0).map(|own| name(0, &own.name)),
+        // Other kinds are named under `ObjectLock::object_names`, or the exclusive lock of their database.
         _ => None,
     });
     if let Some(table) = catalog.table(oid).filter(|_| kind == Kind::Table) {
         all.extend(table.index_oids().filter_map(relation));
         all.extend(table.statistics.iter().map(|own| name(own.schema, &own.name)));
+    }
+    if let Some(own) = catalog.extensions().find(|own| kind == Kind::Extension && own.oid == oid) {
+        let types = ALL_TYPES.into_iter().filter(|ty| ty.extension() == Some(&*own.name));
+        all.extend(types.filter_map(|ty| Some(ObjectLock::relation_name(database, own.schema, &ty.internal_name()?))));
     }
     all
 }
@@ -248,6 +283,9 @@ pub fn is_unchanged(oid: Oid, old: &Catalog, new: &Catalog) -> bool {
             catalog.schema_by_oid(oid).map(|own| Arc::as_ptr(own).addr()),
             catalog.routine(oid).map(|own| Arc::as_ptr(own).addr()),
             catalog.types.by_object.get(&oid).map(|own| Arc::as_ptr(own).addr()),
+            catalog.user_collations.iter().find(|own| own.oid == oid.0).map(|own| Arc::as_ptr(own).addr()),
+            catalog.publications.iter().find(|own| own.oid == oid.0).map(|own| Arc::as_ptr(own).addr()),
+            catalog.extensions().find(|own| own.oid == oid).map(|own| Arc::as_ptr(own).addr()),
         ]
     };
     of(old) == of(new)

@@ -23,6 +23,7 @@ use futures::future::LocalBoxFuture;
 use crate::constraints::{cross_shard, unique_keys};
 use crate::dml::batches;
 use crate::dml::keyed::RowKey;
+use crate::platform::needs_shards;
 use crate::schema::misplaced::{self, MisplacedRow};
 use crate::schema::rebalancer::{open_internal_session, sum_over_sets};
 use crate::transaction::move_cursors;
@@ -51,7 +52,7 @@ pub fn check_table<'a>(
                 check.repair(table).await?;
             }
             if check.verify_local(table.oid).await? {
-                check.verify_remote(table.oid).await?;
+                needs_shards(check.verify_remote(table.oid)).await?;
             }
         }
         Ok(check.findings)
@@ -108,7 +109,7 @@ impl Check<'_> {
     async fn repair(&mut self, table: &Table) -> Result<(), Failure> {
         let session = &mut self.open_coordinator()?;
         for set in &table.clusters {
-            let repair = misplaced::repair(session, table.oid, set, self.deadline).await?;
+            let repair = needs_shards(misplaced::repair(session, table.oid, set, self.deadline)).await?;
             self.report("moved", Some(&**set), repair.moved, "rows were moved to the replica sets that own them");
             for conflict in &repair.conflicts {
                 let fields = conflict.fields();

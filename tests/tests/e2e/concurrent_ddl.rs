@@ -102,7 +102,7 @@ fn a_waiting_statement_does_not_block_the_transaction_that_it_waits_for() {
         ("select * from t", "alter table t add b int", "create table v (a int)"),
         ("create index on t (a)", "alter table t add d int", "update t set a = 2"),
         ("update t set a = 3", "create index on t (b)", "create index on t (a)"),
-        ("create table w ()", "create publication p for table t", "alter table t add c int"),
+        ("create table w ()", "create publication p for all tables with (ddl = true)", "alter table t add c int"),
     ] {
         a.ok(&format!("begin; {first}"));
         b.ask(waiting);
@@ -189,27 +189,5 @@ fn independent_statements_run_together() {
         server.restart().expect("the directory opens");
         check_merged(server.connect());
         assert_eq!(server.connect().ok("check table t").text(), "");
-    }
-}
-
-#[test]
-fn shards_keep_a_type_while_its_tables_come_and_go() {
-    let server = Server::start(&SHARDED);
-    let [mut a, mut b, mut observer] = sessions(&server);
-    a.ok("create type e as enum ('x')");
-    let create = |name: &str| {
-        format!("create table {name} (id int primary key, e e) {PLACEMENT}; insert into {name} values (1, 'x')")
-    };
-    for (first, second, kept) in [
-        (create("t"), create("u"), "t"),
-        (create("v"), "drop table t, u".to_owned(), "v"),
-        ("drop table v".to_owned(), create("w"), "w"),
-    ] {
-        a.ok(&format!("begin; {first}"));
-        b.ask(&second);
-        observer.until_blocked(b.key);
-        a.ok("commit");
-        assert_eq!(b.outcome(), "ok", "{second}");
-        assert_eq!(observer.ok(&format!("select e from {kept}")).value(), "x");
     }
 }

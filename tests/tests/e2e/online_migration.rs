@@ -299,14 +299,14 @@ fn remote_engine_change_is_online() {
     assert_eq!(mover.outcome(), "ok");
     check(&mut client);
 
-    // Deadlock: the migration holds the catalog lock, and the participant waits for a session that needs it.
+    // A session that the participant waits for can run other DDL.
     there.ok("begin; select * from item where id = 0");
     mover.ask("alter table item set using memtx");
     watcher.until_one_waits(60);
     client.ok("begin; select * from item where id = 7");
-    client.ask("create table more (id int)");
+    client.ok("create table more (id int); commit");
     there.ok("commit");
-    assert_eq!([mover.outcome(), client.outcome()], ["40P01", "ok"]);
+    assert_eq!(mover.outcome(), "ok");
 }
 
 #[test]

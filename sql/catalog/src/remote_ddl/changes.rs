@@ -1,7 +1,7 @@
 //! Schema diff: generates the DDL that updates a replica set from one catalog to the next. It compares definitions, so
 //! it works for any statement and any depth of CASCADE.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cairn_sql_types::SqlError;
@@ -47,6 +47,18 @@ impl RemoteSchema<'_> {
         values: &BTreeMap<(Oid, usize), InitialValue>,
         remade: Option<Oid>,
     ) -> Result<Changes, SqlError> {
+        self.changes_except(before, values, remade, &BTreeSet::new())
+    }
+
+    /// Like [`Self::changes_since`], but neither creates nor drops the types and routines in `shared`.
+    #[doc(hidden)]
+    pub fn changes_except(
+        self,
+        before: Self,
+        values: &BTreeMap<(Oid, usize), InitialValue>,
+        remade: Option<Oid>,
+        shared: &BTreeSet<Oid>,
+    ) -> Result<Changes, SqlError> {
         let (mut gone, mut changed, mut kept) = (Vec::new(), Vec::new(), Vec::new());
         for was in before.tables() {
             let Some(is) = self.catalog.table(was.oid).filter(|is| is.is_on(self.cluster)) else {
@@ -74,7 +86,7 @@ impl RemoteSchema<'_> {
         if !gone.is_empty() {
             changes.columns.push(format!("DROP TABLE IF EXISTS {} CASCADE", gone.join(", ")));
         }
-        changes.columns.extend(self.dependencies_since(before, &kept)?);
+        changes.columns.extend(self.dependencies_since(before, &kept, shared)?);
         for table in &changed {
             changes.columns.extend(table.renames(before, self));
             table.columns(self, values, &mut changes);
@@ -84,8 +96,8 @@ impl RemoteSchema<'_> {
         changes.rules.extend(changed.iter().flat_map(|table| self.attachments_since(before, table.was, table.is)));
         changes.rules.extend(changed.iter().flat_map(|table| table.additions(self, true)));
         changes.rules.extend(kept.iter().filter_map(|table| self.capture_since(before, table)));
-        changes.rules.extend(self.unneeded_routines(before));
-        changes.rules.extend(self.unneeded_types(before));
+        changes.rules.extend(self.unneeded_routines(before, shared));
+        changes.rules.extend(self.unneeded_types(before, shared));
         changes.rules.extend(self.dropped_text_search_objects(before));
         let is_needed = !(changes.columns.is_empty() && changes.rules.is_empty())
             || self.text_search_objects() != before.text_search_objects()

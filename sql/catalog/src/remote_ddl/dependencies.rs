@@ -1,6 +1,6 @@
 //! Remote DDL for the objects that table definitions depend on: types, extensions and collations.
 //!
-//! A replica set has a user-defined type for as long as one of its tables needs it. It assigns its own OIDs.
+//! A replica set has each user-defined type that one of its tables needs. It assigns its own OIDs.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,6 +9,7 @@ use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::user::{Attribute, Domain, DomainCheck, Form, Labels, UserType, is_named};
 use cairn_sql_types::{SqlError, Type, TypeId};
 
+use super::copies::has_type;
 use super::routines::Dependencies;
 use super::{RemoteSchema, literal, needs_coordinator};
 use crate::collation::Collation;
@@ -132,7 +133,8 @@ impl RemoteSchema<'_> {
     }
 
     /// Builds the command that drops `intarray` if the coordinator lacks it. Other leftover extensions do no harm, but
-    /// its operators replace built-in ones. As in [`Self::extension_moves`], the tables of another database keep it.
+    /// its operators replace built-in ones in the functions of indexes. As in [`Self::extension_moves`], the tables
+    /// of another database keep it.
     #[doc(hidden)]
     pub fn drop_leftover_operators(self, mark: &str) -> Option<String> {
         let block = format!(
@@ -283,7 +285,12 @@ impl RemoteSchema<'_> {
     }
 
     /// Builds the commands that create or alter the types and routines that these tables need.
-    pub(super) fn dependencies_since(self, before: Self, tables: &[&Arc<Table>]) -> Result<Vec<String>, SqlError> {
+    pub(super) fn dependencies_since(
+        self,
+        before: Self,
+        tables: &[&Arc<Table>],
+        shared: &BTreeSet<Oid>,
+    ) -> Result<Vec<String>, SqlError> {
         let there = before.catalog.types_needed(before.tables());
         let needed = Dependencies::of(self.catalog, tables.iter().copied());
         let (mut commands, mut rules) = (Vec::new(), Vec::new());
@@ -291,18 +298,20 @@ impl RemoteSchema<'_> {
             let was = there.iter().find(|was| was.id == is.id);
             match was {
                 Some(was) => commands.extend(self.type_since(before, was, is)?),
+                None if has_type(shared, is) => continue,
                 None => commands.extend(self.make_bare_type(is)),
             }
             rules.extend(self.domain_rules(was.and_then(|was| was.domain()), is));
         }
-        Ok([commands, self.routines_since(before, &needed.routines), rules].concat())
+        Ok([commands, self.routines_since(before, &needed.routines, shared), rules].concat())
     }
 
     /// Builds the commands that drop the types that no table on the replica set needs any more.
-    pub(super) fn unneeded_types(self, before: Self) -> Vec<String> {
+    pub(super) fn unneeded_types(self, before: Self, shared: &BTreeSet<Oid>) -> Vec<String> {
         let needed = ids(&self.catalog.types_needed(self.tables()));
         let there = before.catalog.types_needed(before.tables());
-        let gone = there.iter().rev().filter(|ty| !needed.contains(&ty.id) && !ty.id.is_multirange());
+        let gone =
+            there.iter().rev().filter(|ty| !(needed.contains(&ty.id) || ty.id.is_multirange() || has_type(shared, ty)));
         gone.map(|ty| format!("DROP TYPE IF EXISTS {} CASCADE", before.type_name(ty))).collect()
     }
 

@@ -13,6 +13,8 @@
 
 mod changes;
 mod conflict_search;
+#[doc(hidden)]
+pub mod copies;
 mod dependencies;
 mod locks;
 mod partitions;

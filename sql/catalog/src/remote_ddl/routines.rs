@@ -2,7 +2,7 @@
 //!
 //! The coordinator evaluates the CHECK constraints that call one, so those functions may do anything. Indexes, generated
 //! columns, partition keys and domains are evaluated where the rows are. Their functions run no statements, and a
-//! replica set has a copy of each for as long as one of its tables needs it.
+//! replica set has a copy of each that one of its tables needs.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -120,14 +120,35 @@ impl Dependencies {
             let of_indexes = table.indexes.iter().flat_map(|index| index.called_routines());
             texts.flat_map(called_routines).chain(of_indexes).for_each(|oid| found.add_routine(catalog, oid));
         }
-        // The routines of a domain may add further types.
+        found.with_domain_routines(catalog)
+    }
+
+    /// Returns these types and routines with all that they need.
+    pub(super) fn of_objects(catalog: &Catalog, objects: &[Oid]) -> Self {
+        let mut found = Self::default();
+        for object in objects {
+            match catalog.types.by_object.get(object) {
+                Some(ty) => catalog.add_needed(ty.id, &mut found.types),
+                None => found.add_routine(catalog, *object),
+            }
+        }
+        found.with_domain_routines(catalog)
+    }
+
+    pub(super) fn objects(&self) -> BTreeSet<Oid> {
+        let types = self.types.iter().filter_map(|ty| ty.id.object().map(Oid));
+        types.chain(self.routines.iter().map(|own| own.oid())).collect()
+    }
+
+    /// Adds the routines of domains, which may add further types.
+    fn with_domain_routines(mut self, catalog: &Catalog) -> Self {
         let mut next = 0;
-        while let Some(ty) = found.types.get(next).cloned() {
+        while let Some(ty) = self.types.get(next).cloned() {
             let checks = ty.domain().into_iter().flat_map(|domain| &domain.checks);
-            checks.flat_map(|own| called_routines(&own.expression)).for_each(|oid| found.add_routine(catalog, oid));
+            checks.flat_map(|own| called_routines(&own.expression)).for_each(|oid| self.add_routine(catalog, oid));
             next += 1;
         }
-        found
+        self
     }
 
     /// A quoted body is resolved only when it runs, so every routine and type that shares a word with it counts.
@@ -204,11 +225,13 @@ impl RemoteSchema<'_> {
     }
 
     /// Builds the commands that create or alter these routines. Their types must be up to date.
-    pub(super) fn routines_since(self, before: Self, needed: &[Arc<Routine>]) -> Vec<String> {
+    pub(super) fn routines_since(self, before: Self, needed: &[Arc<Routine>], shared: &BTreeSet<Oid>) -> Vec<String> {
         let (existing, mut commands) = (before.routines(|_| true), Vec::new());
         for is in needed {
             let Some(was) = existing.iter().find(|was| was.oid == is.oid) else {
-                commands.extend(self.make_routine(is));
+                if !shared.contains(&is.oid()) {
+                    commands.extend(self.make_routine(is));
+                }
                 continue;
             };
             let old = format!("{}({})", before.name_in(Oid(was.schema), &was.name), self.input_types(is));
@@ -226,9 +249,13 @@ impl RemoteSchema<'_> {
     }
 
     /// Builds the commands that drop the routines that no table on the replica set needs any more.
-    pub(super) fn unneeded_routines(self, before: Self) -> Vec<String> {
+    pub(super) fn unneeded_routines(self, before: Self, shared: &BTreeSet<Oid>) -> Vec<String> {
         let gone = without(before.routines(|_| true), &self.routines(|_| true));
-        gone.iter().rev().map(|routine| before.drop_routine(routine)).collect()
+        gone.iter()
+            .rev()
+            .filter(|own| !shared.contains(&own.oid()))
+            .map(|routine| before.drop_routine(routine))
+            .collect()
     }
 }
 

@@ -22,7 +22,7 @@ use cairn_txn::TableLockMode::{
 };
 
 use super::privileges::is_other_database;
-use super::{changed_tables, partition};
+use super::{changed_tables, narrow_locks, partition};
 
 /// The prefixes of the storage parameters that are only stored.
 const INERT_OPTIONS: [&str; 6] =
@@ -39,7 +39,7 @@ pub(super) enum Request {
 pub(super) struct LockPlan {
     /// The locks in the order of their requests.
     pub(super) requests: Vec<Request>,
-    /// The tables that it changes without excluding their readers.
+    /// The tables that it changes without excluding their readers, and its [`narrow_locks::independent_object`].
     pub(super) compatible: Vec<Oid>,
     /// Those of them to which it adds at most an index.
     pub(super) additive: Vec<Oid>,
@@ -47,14 +47,26 @@ pub(super) struct LockPlan {
     pub(super) deferred: Vec<Oid>,
     /// Whether it has the option CONCURRENTLY, and can honour it.
     pub(super) is_concurrent: bool,
+    /// Whether these are [`narrow_locks`].
+    pub(super) is_narrow: bool,
 }
 
 impl LockPlan {
-    pub(super) fn of(catalog: &Arc<Catalog>, ddl: &Ddl, prepared: &Prepared, has_shards: bool) -> Self {
+    pub(super) fn of(
+        catalog: &Arc<Catalog>,
+        ddl: &Ddl,
+        prepared: &Prepared,
+        has_shards: bool,
+        is_narrow: bool,
+    ) -> Self {
         let mut named = changed_tables(catalog, ddl);
         let is_plain = !named.iter().any(|table| table.is_temporary() || has_remote_role_check(table));
         let is_concurrent = is_plain && is_concurrent(ddl, &prepared.text);
-        let mode = if is_plain { table_mode(catalog, ddl, is_concurrent) } else { AccessExclusive };
+        let mode = match table_mode(catalog, ddl, is_concurrent) {
+            _ if !is_plain => AccessExclusive,
+            AccessExclusive if is_narrow && narrow_locks::admits_readers(ddl) => Share,
+            mode => mode,
+        };
         if let Ddl::AlterTable { table, actions, .. } = ddl
             && !cairn_sql_catalog::inheritance::is_parent(catalog, table.oid)
             && (mode != AccessExclusive || spares_referencing_tables(table, actions, &named))
@@ -62,7 +74,22 @@ impl LockPlan {
             named.retain(|other| other.oid == table.oid);
         }
         let (mut tables, mut compatible, mut additive, mut deferred) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        if mode == AccessExclusive {
+        if is_narrow {
+            let own = narrow_locks::changed_tables(catalog, ddl, &named);
+            if let Some(parent) = narrow_locks::attaching_parent(ddl) {
+                tables.push((parent.oid, ShareUpdateExclusive));
+                compatible.push(parent.oid);
+            }
+            tables.extend(own.iter().map(|table| (*table, mode)));
+            tables.extend(narrow_locks::related_locks(catalog, ddl, &own));
+            compatible.extend(narrow_locks::independent_object(catalog, ddl));
+            if mode != AccessExclusive && !narrow_locks::admits_readers(ddl) {
+                compatible.extend(own.iter().copied());
+                if matches!(ddl, Ddl::CreateIndex { table, .. } if !table.is_partitioned()) {
+                    additive.extend(own);
+                }
+            }
+        } else if mode == AccessExclusive {
             tables.extend(partition::tables_to_lock(catalog, ddl, || named).iter().map(|table| (table.oid, mode)));
         } else {
             let own = named.iter().flat_map(|table| std::iter::once(table).chain(catalog.descendants(table)));
@@ -82,8 +109,9 @@ impl LockPlan {
         let changed = BTreeSet::from_iter(tables.iter().map(|(table, _)| *table));
         if let Some(table) = moved_table(ddl) {
             // The move takes its exclusive locks itself.
-            tables = vec![(table.oid, ShareUpdateExclusive)];
-        } else if let Some((parent, _)) = online_attachment(catalog, ddl) {
+            tables.retain(|(own, _)| *own == table.oid || matches!(ddl, Ddl::SetTier(_)));
+            tables.iter_mut().for_each(|lock| lock.1 = ShareUpdateExclusive);
+        } else if let Some((parent, _)) = online_attachment(catalog, ddl).filter(|_| !is_narrow) {
             deferred.extend(std::iter::once(parent).chain(catalog.ancestors(parent)).map(|table| table.oid));
             deferred.reverse();
             compatible.clone_from(&deferred);
@@ -92,7 +120,8 @@ impl LockPlan {
         }
         tables.iter_mut().filter(|(table, _)| deferred.contains(table)).for_each(|lock| lock.1 = ShareUpdateExclusive);
         for (target, mode) in referenced_tables(catalog, ddl) {
-            let tree = catalog.ancestors(target).chain([target]).chain(catalog.descendants(target));
+            let tree =
+                catalog.ancestors(target).filter(|_| !is_narrow).chain([target]).chain(catalog.descendants(target));
             tables.extend(tree.map(|table| (table.oid, mode)));
         }
         if let Ddl::Comment { subject, .. } = ddl
@@ -105,9 +134,13 @@ impl LockPlan {
         }
         let tables = tables.into_iter().map(|(table, mode)| Request::Table(table, mode));
         let replaced = Vec::from_iter(compatible.iter().copied().filter(|table| !additive.contains(table)));
-        let objects = object_locks(catalog, ddl, &replaced, has_shards).into_iter();
+        let is_alone = match is_narrow {
+            true => publishes_ddl(catalog) || narrow_locks::locks_database(catalog, ddl),
+            false => locks_database(catalog, ddl, has_shards),
+        };
+        let objects = object_locks(catalog, ddl, &replaced, is_alone).into_iter();
         let requests = tables.chain(objects.map(|(lock, mode)| Request::Object(lock, mode))).collect();
-        Self { requests, compatible, additive, deferred, is_concurrent }
+        Self { requests, compatible, additive, deferred, is_concurrent, is_narrow }
     }
 
     pub(super) fn table_locks(&self) -> Vec<(Oid, TableLockMode)> {
@@ -144,10 +177,11 @@ fn spares_referencing_tables(table: &Table, actions: &[AlterTable], referencing:
     !affects_them && actions.iter().all(|action| keeps_referenced_keys(table, action))
 }
 
-/// Returns the table of a statement that only changes its engine.
+/// Returns the table of a statement that only changes its engine or its tier.
 pub(super) fn moved_table(ddl: &Ddl) -> Option<&Arc<Table>> {
     match ddl {
         Ddl::AlterTable { table, actions, .. } if matches!(actions[..], [AlterTable::SetEngine(_)]) => Some(table),
+        Ddl::SetTier(new) => Some(&new.table),
         _ => None,
     }
 }
@@ -189,7 +223,6 @@ fn action_mode(table: &Table, action: &AlterTable) -> TableLockMode {
     match action {
         AlterTable::Partition(PartitionAction::Only(action)) => action_mode(table, action),
         AlterTable::Partition(PartitionAction::IndexOnly(_) | PartitionAction::AttachIndex { .. }) => Share,
-        AlterTable::ValidateConstraint { name } if is_validated_by_coordinator(table, name) => ShareRowExclusive,
         AlterTable::ValidateConstraint { .. } | AlterTable::ClusterOn(_) | AlterTable::TuneColumn { .. } => {
             ShareUpdateExclusive
         }
@@ -199,12 +232,6 @@ fn action_mode(table: &Table, action: &AlterTable) -> TableLockMode {
         AlterTable::AddForeignKey(_) | AlterTable::SetTriggers(_) | AlterTable::SetReferences(_) => ShareRowExclusive,
         _ => AccessExclusive,
     }
-}
-
-fn is_validated_by_coordinator(table: &Table, constraint: &str) -> bool {
-    table.foreign_keys.iter().any(|key| key.apart && *key.name == *constraint)
-        || !table.clusters.is_empty()
-            && table.checks.iter().any(|check| *check.name == *constraint && table.is_coordinator_check(check))
 }
 
 /// Returns whether the foreign key checks of other tables, which do not lock this one, can run during an action.
@@ -269,9 +296,8 @@ fn locks_database(catalog: &Catalog, ddl: &Ddl, has_shards: bool) -> bool {
     match ddl {
         // A subscriber runs the statements in commit order, and must get the same result.
         _ if publishes_ddl(catalog) => true,
-        // Every change on a shard also replaces its text search objects, and creates the extensions that it lacks.
-        _ if has_shards && catalog.objects.iter().any(|own| own.text_search().is_some()) => true,
-        Ddl::CreateExtension { .. } => has_shards,
+        // Other DDL drops a leftover `intarray` from the shards.
+        Ddl::CreateExtension { name, .. } => has_shards && &**name == "intarray",
         Ddl::Collation(CollationDdl::Put { collation, .. }) => collation.oid != 0,
         Ddl::DropSchema { schemas, .. } => catalog.extensions().any(|own| schemas.contains(&own.schema)),
         Ddl::Collation(_)
@@ -284,9 +310,9 @@ fn locks_database(catalog: &Catalog, ddl: &Ddl, has_shards: bool) -> bool {
     }
 }
 
-fn object_locks(catalog: &Catalog, ddl: &Ddl, compatible: &[Oid], has_shards: bool) -> Vec<(ObjectLock, LockMode)> {
+fn object_locks(catalog: &Catalog, ddl: &Ddl, compatible: &[Oid], is_alone: bool) -> Vec<(ObjectLock, LockMode)> {
     let database = catalog.home.database;
-    let mode = if locks_database(catalog, ddl, has_shards) { LockMode::Update } else { LockMode::Share };
+    let mode = if is_alone { LockMode::Update } else { LockMode::Share };
     let mut locks = vec![(ObjectLock::catalog(), LockMode::Share), (ObjectLock::database(database), mode)];
     locks.extend(compatible.iter().map(|table| (ObjectLock::object(database, *table), LockMode::NoKeyUpdate)));
     match ddl {
@@ -294,6 +320,7 @@ fn object_locks(catalog: &Catalog, ddl: &Ddl, compatible: &[Oid], has_shards: bo
         Ddl::CreateTableAs { table, .. } if !table.exists => {
             locks.push((ObjectLock::relation_name(database, table.schema, &table.name), LockMode::Update));
         }
+        Ddl::Object(_) => locks.push((ObjectLock::object_names(database), LockMode::Update)),
         Ddl::Grant(change) => {
             for other in change.objects.iter().filter(|object| is_other_database(object, database)) {
                 let both = [ObjectLock::shared_catalog(), ObjectLock::database(other.object)];

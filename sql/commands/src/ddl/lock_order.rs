@@ -1,5 +1,5 @@
-//! Locking for DDL that needs the exclusive catalog lock: moves between shards, and all DDL during a rolling upgrade of
-//! shards. Its first locks are that one, and shared table locks.
+//! Locking for DDL that needs the exclusive catalog lock: all DDL during a rolling upgrade of shards.
+//! Its first locks are that one, and shared table locks.
 //!
 //! The statement never waits for one kind while it holds the other. The holder of the catalog lock may be about to lock
 //! the table exclusively, and the holder of a table's exclusive lock may be about to run DDL.

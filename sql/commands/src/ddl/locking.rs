@@ -18,15 +18,16 @@ use cairn_sql_catalog::shared::Shared;
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::failure::{Failure, serialization_failure};
-use cairn_sql_exec::lease::allows_concurrent_ddl;
+use cairn_sql_exec::lease::{allows_concurrent_ddl, allows_unused_copies};
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate;
 use cairn_sql_exec::transaction::ddl_locks::ClosedTables;
+use cairn_sql_exec::transaction::partition_locks::has_narrow_locks;
 use cairn_sql_exec::transaction::{in_doubt, locks};
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Lock, LockMode, Shard, Txn, TxnError, Wait};
 
-use super::lock_modes::{LockPlan, Request, moved_table};
+use super::lock_modes::{LockPlan, Request};
 use super::{ddl_of, is_temporary_ddl};
 
 /// The number of deadlocks that a statement resolves by releasing its own locks.
@@ -47,6 +48,7 @@ impl Binding {
     pub(super) fn is_current(&self, objects: &BTreeSet<Oid>, catalog: &Catalog, shared: &Shared) -> bool {
         self.catalog.version == catalog.version
             || objects.iter().all(|oid| is_unchanged(*oid, &self.catalog, catalog))
+                && self.catalog.extensions().all(|old| catalog.extension(&old.name).is_some())
                 && self.shared.roles.iter().all(|role| shared.role_by_oid(role.oid()).is_some())
     }
 }
@@ -75,7 +77,7 @@ pub(super) fn without_retry(mut failure: Failure) -> Failure {
 /// Returns whether the session's DDL shares the catalog lock. With shards, it does not during a rolling upgrade.
 fn shares_catalog_lock(backend: &mut Backend) -> bool {
     !(backend.core.has_remote_tiers() || backend.is_participant())
-        || allows_concurrent_ddl(&backend.core)
+        || allows_concurrent_ddl(&backend.core) && allows_unused_copies(&backend.core)
         || backend.with_txn(|shard, txn| object_locks::shares_catalog_lock(shard, txn))
 }
 
@@ -155,14 +157,11 @@ pub(super) async fn lock_statement(
         let (committed, shared) = (backend.database.catalog(), backend.shared_catalog());
         *prepared = revalidate::rebind_if_stale(backend, prepared.clone()).await?;
         let (catalog, ddl) = (backend.catalog(), ddl_of(prepared)?);
-        if matches!(ddl, Ddl::SetTier(_))
-            || moved_table(ddl).is_some_and(|table| !table.clusters.is_empty())
-            || core.targets_removed_set(ddl)
-            || is_temporary_ddl(&catalog, prepared)
-        {
+        if core.targets_removed_set(ddl) || is_temporary_ddl(&catalog, prepared) {
             break;
         }
-        let plan = LockPlan::of(&catalog, ddl, prepared, core.has_remote_tiers());
+        let is_narrow = has_narrow_locks(&core, &backend.activity);
+        let plan = LockPlan::of(&catalog, ddl, prepared, core.has_remote_tiers(), is_narrow);
         let tables = plan.table_locks();
         if closed.close(backend, &tables, deadline).await? {
             continue;

@@ -15,11 +15,9 @@ use std::time::Instant;
 use cairn_base::key::{KeyOrder, KeyWriter};
 use cairn_sql_binder::ddl::{AlterTable, Ddl};
 use cairn_sql_binder::partition::PartitionAction;
-use cairn_sql_binder::utility::IsolationLevel;
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::{ForeignAction, ForeignKey, Table};
 use cairn_sql_catalog::trigger::Event;
-use cairn_sql_commands::ddl::apply;
 use cairn_sql_commands::internal;
 use cairn_sql_exec::auth::role_switch::RoleSwitch;
 use cairn_sql_exec::backend::Backend;
@@ -35,10 +33,10 @@ use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::key::KeyColumn;
 use cairn_sql_types::{Datum, SqlError, TypeId};
 
-use crate::constraints::conflicts;
 use crate::constraints::cross_shard::{self, RowChange, UncheckedChanges};
 use crate::constraints::exclusion::{CrossShardExclusion, Rows};
 use crate::constraints::key_comparison::{KeyComparison, convert, convert_exactly};
+use crate::constraints::{conflicts, validation};
 use crate::dml::batches;
 use crate::participant::pool::DistributedState;
 use crate::query::gather::ROWS_MAX;
@@ -292,6 +290,18 @@ async fn missing_parents(
     wanted: &KeyValues,
     deadline: Option<Instant>,
 ) -> Result<KeyValues, Failure> {
+    look_up_parents(backend, child, key, wanted, true, deadline).await
+}
+
+/// Like [`missing_parents`]. Without `locks`, it only reads at the statement's snapshot.
+async fn look_up_parents(
+    backend: &mut Backend,
+    child: &Table,
+    key: &ForeignKey,
+    wanted: &KeyValues,
+    locks: bool,
+    deadline: Option<Instant>,
+) -> Result<KeyValues, Failure> {
     let mut missing = wanted.clone();
     let target = cross_shard::lock_table_placement(backend, key.target, deadline).await?;
     let KeyComparison { parent: types, compared, .. } = KeyComparison::new(backend, child, key)?;
@@ -306,7 +316,7 @@ async fn missing_parents(
     let lists =
         constraints.tables.get(&target.oid).map_or(&[][..], |table_constraints| &table_constraints.global_indexes);
     let count = key.target_columns.len();
-    if let Some((list_key, list)) = lists.iter().find(|(list, _)| list.is_over(&key.target_columns)) {
+    if let Some((list_key, list)) = lists.iter().find(|(list, _)| locks && list.is_over(&key.target_columns)) {
         let mut listed: BTreeMap<Vec<u8>, &Vec<u8>> = BTreeMap::new();
         for (own, values) in there.values() {
             let row = expand_row(&target, &key.target_columns, values.iter().cloned());
@@ -326,7 +336,7 @@ async fn missing_parents(
             |column: &usize| key.target_columns.iter().position(|own| own == column).map(|at| values[at].clone());
         let set = match target.spread {
             None => Some(0),
-            // Without the distribution key, a partitioned table is searched on all its replica sets.
+            // Without the distribution key, the table is searched on all its replica sets.
             Some(_) => {
                 let place: Option<Vec<Datum>> = distribution_columns(&target).iter().map(value_of).collect();
                 match place.map(|place| encode_as_key(&target, distribution_columns(&target), &place)).transpose()? {
@@ -337,15 +347,28 @@ async fn missing_parents(
         };
         by_set.entry(set).or_default().push(values.clone());
     }
+    let clause = if locks { " FOR KEY SHARE" } else { "" };
     for (set, rows) in by_set {
         for rows in rows.chunks(BATCH_KEYS) {
             let text = format!(
-                "SELECT {0} FROM {1} WHERE ({0}) IN ({2}) FOR KEY SHARE",
+                "SELECT {0} FROM {1} WHERE ({0}) IN ({2}){clause}",
                 quoted_column_list(&target, &key.target_columns),
                 backend.qualified_table_name(&target),
                 parameter_rows(rows.len(), count, 0)
             );
-            for found in run_foreign_key_query(backend, &target, set, &text, &types, rows, &types, deadline).await? {
+            let parents = if locks || !target.clusters.is_empty() {
+                run_foreign_key_query(backend, &target, set, &text, &types, rows, &types, deadline).await?
+            } else {
+                Box::pin(internal::run_unrestricted(
+                    backend,
+                    &text,
+                    &types.repeat(rows.len()),
+                    &rows.concat(),
+                    deadline,
+                ))
+                .await?
+            };
+            for found in parents {
                 if let Some((own, _)) = there.get(&encode_columns(&target, &key.target_columns, &found)?) {
                     missing.remove(*own);
                 }
@@ -507,49 +530,52 @@ pub(crate) async fn validate_new_foreign_keys(
         key.apart && !key.not_valid && actions.iter().any(|action| is_asked(table, key, action))
     });
     for (table, key) in keys {
-        coordinator::lock_remote_exclusive(backend, std::slice::from_ref(table), deadline).await?;
-        apply::require_all_rows_visible(backend, table.oid)?;
-        // A SERIALIZABLE transaction has a different snapshot on each replica set. That of the parents must not be
-        // older than that of the children.
-        if backend.state.active_ref().is_some_and(|active| active.isolation == IsolationLevel::Serializable) {
-            let parent = catalog.table(key.target).cloned();
-            coordinator::lock_remote_for_full_scan(backend, parent.as_slice(), "ACCESS SHARE", deadline).await?;
-            apply::require_all_rows_visible(backend, key.target)?;
+        Box::pin(validation::validate_foreign_key(backend, table, key, deadline)).await?;
+    }
+    Ok(())
+}
+
+/// Fails with 23503 if a row has no parent. Unless it `locks` the parents, it needs one snapshot of both tables.
+/// `client` is the session that receives the error, if that is another one.
+pub(super) async fn check_all_rows(
+    backend: &mut Backend,
+    (table, key): (&Arc<Table>, &ForeignKey),
+    locks: bool,
+    client: Option<&Backend>,
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
+    let types: Vec<TypeId> = key.columns.iter().map(|column| table.columns[*column].ty.id).collect();
+    let given = key.columns.iter().map(|column| format!("{} IS NOT NULL", quote_ident(&table.columns[*column].name)));
+    // Values that are equal in their own type may reference different rows.
+    let distinct = if KeyComparison::new(backend, table, key)?.compared == types { "DISTINCT" } else { "ALL" };
+    let query = format!(
+        "SELECT {distinct} {} FROM {} WHERE {}",
+        quoted_column_list(table, &key.columns),
+        backend.qualified_table_name(table),
+        given.collect::<Vec<_>>().join(" OR ")
+    );
+    let check = async |backend: &mut Backend, rows: Vec<Vec<Datum>>| {
+        let comparison = KeyComparison::new(backend, table, key)?;
+        let mut wanted = KeyValues::new();
+        for values in rows {
+            let row = expand_row(table, &key.columns, values);
+            if let Some(values) = referencing_values(backend, table, key, &row)? {
+                wanted.extend([comparison.child_entry(backend, &values)?]);
+            }
         }
-        let types: Vec<TypeId> = key.columns.iter().map(|column| table.columns[*column].ty.id).collect();
-        let given =
-            key.columns.iter().map(|column| format!("{} IS NOT NULL", quote_ident(&table.columns[*column].name)));
-        // Values that are equal in their own type may reference different rows.
-        let distinct = if KeyComparison::new(backend, table, key)?.compared == types { "DISTINCT" } else { "ALL" };
-        let query = format!(
-            "SELECT {distinct} {} FROM {} WHERE {}",
-            quoted_column_list(table, &key.columns),
-            backend.qualified_table_name(table),
-            given.collect::<Vec<_>>().join(" OR ")
-        );
-        let check = async |backend: &mut Backend, rows: Vec<Vec<Datum>>| {
-            let comparison = KeyComparison::new(backend, table, key)?;
-            let mut wanted = KeyValues::new();
-            for values in rows {
-                let row = expand_row(table, &key.columns, values);
-                if let Some(values) = referencing_values(backend, table, key, &row)? {
-                    wanted.extend([comparison.child_entry(backend, &values)?]);
-                }
-            }
-            match missing_parents(backend, table, key, &wanted, deadline).await?.into_values().next() {
-                Some(values) => Err(missing_parent_error(backend, table, key, &values)?.into()),
-                None => Ok(()),
-            }
-        };
-        match TableLocation::of_table(table) {
-            None => {
-                let rows = internal::run_unrestricted(backend, &query, &[], &[], deadline).await?;
-                check(backend, rows).await?;
-            }
-            Some(location) => {
-                for set in &location.sets {
-                    batches::scan_remote_in_batches(backend, set, &query, &types, deadline, check).await?;
-                }
+        match look_up_parents(backend, table, key, &wanted, locks, deadline).await?.into_values().next() {
+            Some(values) => Err(missing_parent_error(client.unwrap_or(&*backend), table, key, &values)?.into()),
+            None => Ok(()),
+        }
+    };
+    match TableLocation::of_table(table) {
+        None => {
+            let rows = internal::run_unrestricted(backend, &query, &[], &[], deadline).await?;
+            check(backend, rows).await?;
+        }
+        Some(location) => {
+            for set in &location.sets {
+                batches::scan_remote_in_batches(backend, set, &query, &types, deadline, check).await?;
             }
         }
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
+use cairn_sql_catalog::remote_ddl::copies::excludes_other_ddl;
 use cairn_sql_catalog::schema::{Relation, Table};
 use cairn_sql_catalog::sharding::{GLOBAL_INDEX_SCHEMA, is_enforceable_when_sharded};
 use cairn_sql_catalog::{Catalog, Oid};
@@ -20,6 +21,7 @@ use crate::constraints::cross_shard;
 use crate::constraints::exclusion::{CrossShardExclusion, conflict_keys};
 use crate::constraints::unique_keys::{self, distribution_key_of, global_index_name};
 use crate::dml::batches;
+use crate::schema::rebalancer::{in_own_transaction, open_internal_session};
 use crate::schema::{propagate, redistribute};
 use crate::state::RemoteStateExt;
 use crate::transaction::coordinator;
@@ -106,7 +108,18 @@ pub(crate) async fn create_global_indexes(
             continue;
         }
         if backend.catalog().schema(GLOBAL_INDEX_SCHEMA).is_none() {
-            run_as_owner(backend, &format!("CREATE SCHEMA IF NOT EXISTS {GLOBAL_INDEX_SCHEMA}"), deadline).await?;
+            let (text, database) = (format!("CREATE SCHEMA IF NOT EXISTS {GLOBAL_INDEX_SCHEMA}"), backend.database.oid);
+            if !backend.with_txn(|shard, txn| excludes_other_ddl(shard, txn, database))
+                && let Ok(mut other) =
+                    open_internal_session(&backend.core, "cairn creates a schema", &backend.activity.database_name)
+                        .map(Box::new)
+            {
+                // Other transactions would wait for an uncommitted schema. After a failure, this one creates it.
+                let create = async |other: &mut Backend| run_as_owner(other, &text, deadline).await;
+                let _ = Box::pin(in_own_transaction(&mut other, create)).await;
+                other.close();
+            }
+            run_as_owner(backend, &text, deadline).await?;
         }
         let tier = quote_ident(table.tier.as_deref().unwrap_or_default());
         let text = format!(

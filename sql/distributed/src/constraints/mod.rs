@@ -8,3 +8,4 @@ pub(crate) mod foreign_keys;
 pub(crate) mod global_indexes;
 pub(crate) mod key_comparison;
 pub(crate) mod unique_keys;
+pub(crate) mod validation;

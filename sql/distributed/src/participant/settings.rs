@@ -129,7 +129,10 @@ fn resolved_search_path(backend: &Backend) -> Result<String, SqlError> {
     // Use the client's own identity, even while the session binds an internal statement as the owner.
     let settings = BindSettings { identity: backend.session_identity().identity, ..backend.bind_settings() };
     let catalog = backend.catalog();
-    backend.with_fold_context(|context| Ok(Binder::new(&catalog, &settings, context, Vec::new()).remote_search_path()))
+    let path = backend
+        .with_fold_context(|context| Ok(Binder::new(&catalog, &settings, context, Vec::new()).remote_search_path()))?;
+    let hides_intarray = !backend.core.config.far_tiers.is_empty() && catalog.extension("intarray").is_none();
+    Ok(if hides_intarray { format!("{path}, \"{}\"", BindSettings::WITHOUT_INTARRAY) } else { path })
 }
 
 /// Returns the settings for a remote session that has received `sent` so far.

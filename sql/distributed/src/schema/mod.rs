@@ -2,6 +2,7 @@
 
 mod bucket_move;
 pub(crate) mod default_shards;
+pub(crate) mod extensions;
 mod global_index_build;
 mod global_references;
 pub(crate) mod index_build;
@@ -11,9 +12,11 @@ mod offline_move;
 mod partitions;
 pub mod progress;
 pub mod propagate;
+mod provision;
 mod range_move;
 pub mod rebalancer;
 pub(crate) mod redistribute;
 mod row_transfer;
 pub(crate) mod set_engine;
 pub(crate) mod set_tier;
+mod unused_copies;

@@ -6,6 +6,7 @@
 //!
 //! No such command commits on its own, even if it is idempotent. A command delayed in the network could otherwise
 //! arrive after the coordinator has given up and retried, and replace a table that has rows by then.
+//! Only `provision` and `unused_copies` use separate transactions, for objects that hold no rows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -16,6 +17,7 @@ use cairn_sql_binder::ddl::{AlterTable, Ddl, Indexes};
 use cairn_sql_binder::remote::RemoteDeparser;
 use cairn_sql_binder::tree::{Query, Statement};
 use cairn_sql_catalog::changes::rebase;
+use cairn_sql_catalog::remote_ddl::copies::{self, RemoteLock, has_type, needed_objects};
 use cairn_sql_catalog::remote_ddl::{Changes, InitialValue, RemoteSchema};
 use cairn_sql_catalog::routine::Routine;
 use cairn_sql_catalog::schema::{Table, TableKey};
@@ -32,14 +34,15 @@ use cairn_sql_router::placement::TableLocation;
 use cairn_sql_types::functions::quote_literal;
 use cairn_sql_types::user::UserType;
 use cairn_sql_types::{Datum, SqlError, SqlState};
-use cairn_txn::TableLockMode;
+use cairn_txn::{LockMode, Shard, TableLockMode};
 
-use crate::constraints::{cross_shard, foreign_keys, global_indexes};
+use crate::constraints::{cross_shard, foreign_keys, global_indexes, validation};
 use crate::dml::{batches, global_tables, keyed};
 use crate::execute;
 use crate::participant::pool::{self, Participant, quote_string};
 use crate::query::gather;
-use crate::schema::{offline_move, partitions, redistribute};
+use crate::schema::provision::{self, Requirements};
+use crate::schema::{offline_move, partitions, redistribute, unused_copies};
 use crate::state::RemoteStateExt;
 use crate::transaction::{coordinator, recovery};
 
@@ -131,8 +134,7 @@ pub(crate) async fn propagate_ddl(backend: &mut Backend, ddl: &Ddl, deadline: Op
     let checks = checks_to_validate(&rebase(&before, &backend.database.catalog()), &backend.catalog(), &values);
     for (table, check) in checks {
         if !backend.settings.is_restoring() {
-            coordinator::lock_remote_exclusive(backend, std::slice::from_ref(&table), deadline).await?;
-            Box::pin(ddl::validate_check(backend, table.oid, check, deadline)).await?;
+            Box::pin(validation::validate_check(backend, &table, check, deadline)).await?;
         }
     }
     foreign_keys::validate_new_foreign_keys(backend, ddl, deadline).await?;
@@ -170,7 +172,11 @@ async fn fence_locked_tables(
     before: &Catalog,
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
-    if !backend.core.grants_leases() {
+    // VALIDATE CONSTRAINT does not wait for the writers that began before the constraint existed.
+    let adds = |action: &AlterTable| {
+        matches!(partitions::without_only(action), AlterTable::AddCheck(_) | AlterTable::AddForeignKey(_))
+    };
+    if !(backend.core.grants_leases() || matches!(ddl, Ddl::AlterTable { actions, .. } if actions.iter().any(adds))) {
         return Ok(());
     }
     let (catalog, objects) = (backend.catalog(), backend.database.catalog_spaces.objects);
@@ -218,6 +224,7 @@ pub(crate) async fn propagate_catalog_changes(
 ) -> Result<(), Failure> {
     let (catalog, rebased) = (backend.catalog(), rebase(before, &backend.database.catalog()));
     let before = &*rebased;
+    Box::pin(unused_copies::drop_outdated(backend, before, &catalog, deadline)).await?;
     let fills: Vec<_> = values.iter().filter(|(_, value)| matches!(value, InitialValue::FromHere)).collect();
     let mut last = Vec::new();
     for replica_set in sets_with_tables(before) {
@@ -260,6 +267,18 @@ pub(super) async fn commands_for(
     let (was, is) =
         (RemoteSchema { catalog: before, cluster: replica_set }, RemoteSchema { catalog, cluster: replica_set });
     let mut changes = is.changes_since(was, values, remade)?;
+    let mut shared = BTreeSet::new();
+    if !(changes.columns.is_empty() && changes.rules.is_empty()) {
+        let kept = was.tables().filter_map(|table| catalog.table(table.oid));
+        let kept = Vec::from_iter(kept.filter(|table| table.is_on(replica_set) && Some(table.oid) != remade));
+        let (present, needed) = (was.needed_objects(), needed_objects(catalog, kept.iter().copied()));
+        let schemas = &used_schemas(catalog, kept, &needed) - &used_schemas(before, was.tables(), &present);
+        let required = Requirements { present, needed, schemas, is_first: false };
+        shared = Box::pin(provision::provide(backend, &replica_set.into(), &required, deadline)).await?;
+    }
+    if !shared.is_empty() {
+        changes = is.changes_except(was, values, remade, &shared)?;
+    }
     if !changes.columns.is_empty() {
         let mark = recovery::cluster_id(&backend.core).await?;
         changes.columns.splice(0..0, is.extension_moves(&mark));
@@ -268,9 +287,23 @@ pub(super) async fn commands_for(
         changes.rules.extend(is.drop_leftover_operators(&recovery::cluster_id(&backend.core).await?));
     }
     changes.columns.splice(0..0, free_renamed_table_names(backend, was, is, remade, deadline).await?);
-    let (types, routines) = (is.types_new_since(was, remade), is.routines_new_since(was, remade));
+    let (mut types, mut routines) = (is.types_new_since(was, remade), is.routines_new_since(was, remade));
+    types.retain(|ty| !has_type(&shared, ty));
+    routines.retain(|own| !shared.contains(&own.oid()));
     changes.columns.extend(mark_dependencies(backend, is, (&types, &routines), deadline).await?);
     Ok(changes)
+}
+
+/// Returns the schemas of these tables, of these types and routines, and of all extensions.
+fn used_schemas<'a>(
+    catalog: &Catalog,
+    tables: impl IntoIterator<Item = &'a Arc<Table>>,
+    objects: &BTreeSet<Oid>,
+) -> BTreeSet<Oid> {
+    let (types, routines) = copies::definitions(catalog, objects);
+    let of_objects = types.iter().map(|ty| ty.schema).chain(routines.iter().map(|own| own.schema)).map(Oid);
+    let of_tables = tables.into_iter().map(|table| table.schema);
+    of_tables.chain(of_objects).chain(catalog.extensions().map(|own| own.schema)).collect()
 }
 
 /// Returns the commands that drop this database's leftover tables from a replica set, where renamed tables need
@@ -423,16 +456,32 @@ pub(crate) async fn create_remote_tables(
     location: &TableLocation,
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
+    // The catalog below has each extension whose commit does not see the new tables.
+    let held = backend.with_txn(Shard::lock_mark);
+    provision::lock(backend, RemoteLock::ExtensionCommit, LockMode::Share, deadline).await?;
+    backend.with_txn(|shard, txn| shard.release_locks_since(txn, held));
+    for replica_set in &location.sets {
+        provision::lock(backend, RemoteLock::NewTables(replica_set), LockMode::KeyShare, deadline).await?;
+    }
     let (catalog, mark) = (backend.catalog(), recovery::cluster_id(&backend.core).await?);
     for replica_set in &location.sets {
         let outline = RemoteSchema { catalog: &catalog, cluster: replica_set };
+        let others = || outline.tables().filter(|other| tables.iter().all(|table| table.oid != other.oid));
+        let (present, needed) = (needed_objects(&catalog, others()), needed_objects(&catalog, tables));
+        let schemas =
+            &used_schemas(&catalog, tables, &needed) - &others().map(|table| table.schema).collect::<BTreeSet<_>>();
+        let is_first = backend.database.catalog().tables().all(|table| !table.is_on(replica_set));
+        let required = Requirements { present, needed, schemas, is_first };
+        let shared = Box::pin(provision::provide(backend, replica_set, &required, deadline)).await?;
         let mut commands = [outline.extension_moves(&mark), outline.extensions_and_collations()].concat();
         commands.extend(outline.drop_leftover_operators(&mark));
         for table in tables {
             let way = free_remote_table_name(backend, replica_set, &outline.name(table), deadline).await?;
             commands.extend([outline.provide_schema(table.schema), way]);
         }
-        let (types, routines) = (outline.types_lacking(tables), outline.routines_lacking(tables));
+        let (mut types, mut routines) = (outline.types_lacking(tables), outline.routines_lacking(tables));
+        types.retain(|ty| !has_type(&shared, ty));
+        routines.retain(|own| !shared.contains(&own.oid()));
         commands.extend(outline.make_dependencies(&types, &routines));
         commands.extend(mark_dependencies(backend, outline, (&types, &routines), deadline).await?);
         // Attach partitions and add foreign keys after all tables exist.
@@ -451,7 +500,7 @@ pub(crate) async fn create_remote_tables(
 /// Returns the commands that mark new types and routines as owned by this database. They must be sent together with the
 /// commands that create them, because an unmarked object counts as foreign. Fails with 42P07 if a foreign object has one
 /// of the names.
-async fn mark_dependencies(
+pub(super) async fn mark_dependencies(
     backend: &mut Backend,
     outline: RemoteSchema<'_>,
     (types, routines): (&[Arc<UserType>], &[Arc<Routine>]),
@@ -507,10 +556,7 @@ async fn check_remote_name(
     others: &str,
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
-    let ask = async |backend: &mut Backend, participant: &mut Participant| {
-        Ok(backend.interruptible(deadline, participant.remote.command(others)).await??)
-    };
-    if pool::with_participant(backend, replica_set, true, deadline, ask).await?.is_empty() {
+    if !has_remote_row(backend, replica_set, others, deadline).await? {
         return Ok(());
     }
     let message = format!("relation, type or function {name} already exists on replica set \"{replica_set}\"");
@@ -518,6 +564,19 @@ async fn check_remote_name(
         .detail("The existing object was not created by this database.")
         .hint("Choose another name, or drop the object on that replica set.")
         .into())
+}
+
+/// Returns whether a query of a replica set's catalog returns a row. It sees the current transaction's changes.
+pub(super) async fn has_remote_row(
+    backend: &mut Backend,
+    replica_set: &Arc<str>,
+    query: &str,
+    deadline: Option<Instant>,
+) -> Result<bool, Failure> {
+    let ask = async |backend: &mut Backend, participant: &mut Participant| {
+        Ok(backend.interruptible(deadline, participant.remote.command(query)).await??)
+    };
+    Ok(!pool::with_participant(backend, replica_set, true, deadline, ask).await?.is_empty())
 }
 
 /// Runs commands on a replica set as part of the current transaction.

@@ -44,7 +44,7 @@ use crate::query::results::BinaryValue;
 use crate::schema::partitions::{tree_of, with_rows};
 use crate::schema::range_move::has_collatable_key;
 use crate::schema::{
-    bucket_move, default_shards, global_references, migration, misplaced, progress, propagate, set_tier,
+    bucket_move, default_shards, global_references, migration, misplaced, progress, propagate, set_tier, unused_copies,
 };
 use crate::state::CoreStateExt;
 use crate::transaction::deadlock;
@@ -266,6 +266,8 @@ pub async fn rebalance_tiers(core: &Rc<Core>) -> Result<(), SqlError> {
         let trouble = done.as_ref().err().map(|error: &SqlError| error.fields().message.clone());
         // Success stores an empty string, which clears the error of an earlier round.
         core.remote_state.get().rebalance_error.replace(trouble.unwrap_or_default());
+        // An unused copy does no harm until the next attempt.
+        let _ = Box::pin(unused_copies::drop_unlocked(core)).await;
         // A busy table is often locked. Retry it now instead of waiting for the next periodic call.
         if !is_held {
             return done;

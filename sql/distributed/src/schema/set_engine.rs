@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
+use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::spaces::table_lock_key;
 use cairn_sql_commands::ddl::online;
@@ -17,11 +18,16 @@ use crate::state::CoreStateExt;
 use crate::transaction::deadlock;
 
 /// Marks an engine change in progress. While it exists, the table's replica sets may replace its spaces at any time.
-struct EngineChangeGuard(Rc<Core>);
+struct EngineChangeGuard {
+    core: Rc<Core>,
+    database: Oid,
+    table: Oid,
+}
 
 impl Drop for EngineChangeGuard {
     fn drop(&mut self) {
-        self.0.remote_state.get().engine_change.take();
+        let changes = &self.core.remote_state.get().engine_changes;
+        changes.borrow_mut().retain(|(database, table)| (*database, table.oid) != (self.database, self.table));
     }
 }
 
@@ -33,8 +39,8 @@ pub(crate) async fn change_remote_engine(
     engine: &str,
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
-    backend.core.remote_state.get().engine_change.replace(Some(table.clone()));
-    let _changes = EngineChangeGuard(backend.core.clone());
+    backend.core.remote_state.get().engine_changes.borrow_mut().push((backend.database.oid, table.clone()));
+    let _changes = EngineChangeGuard { core: backend.core.clone(), database: backend.database.oid, table: table.oid };
     // Wait for transactions that began to use the table before the change was registered.
     online::wait_for_table_users(backend, table, deadline).await?;
     let text = format!("ALTER TABLE {} SET USING {}", backend.qualified_table_name(table), quote_ident(engine));
@@ -50,9 +56,13 @@ pub(crate) async fn change_remote_engine(
 /// Returns the `LOCK TABLE` command that a replica set needs before it holds a statement snapshot during an engine
 /// change. The table's new spaces would not contain that snapshot.
 pub(crate) fn engine_change_lock_command(backend: &mut Backend, replica_set: &Arc<str>) -> Option<String> {
-    let table = backend.core.remote_state.get().engine_change.borrow().clone()?;
-    let (objects, key) = (backend.database.catalog_spaces.objects, table_lock_key(table.oid));
-    let uses_it = backend.with_txn(|shard, txn| shard.lock_held(txn, objects, &key)).is_some();
-    let matters = uses_it && table.clusters.contains(replica_set);
-    matters.then(|| format!("LOCK TABLE {} IN ACCESS SHARE MODE", backend.qualified_table_name(&table)))
+    let mut changes = backend.core.remote_state.get().engine_changes.borrow().clone();
+    let objects = backend.database.catalog_spaces.objects;
+    changes.retain(|(database, table)| {
+        *database == backend.database.oid
+            && table.clusters.contains(replica_set)
+            && backend.with_txn(|shard, txn| shard.lock_held(txn, objects, &table_lock_key(table.oid))).is_some()
+    });
+    let names = Vec::from_iter(changes.iter().map(|(_, table)| backend.qualified_table_name(table)));
+    (!names.is_empty()).then(|| format!("LOCK TABLE {} IN ACCESS SHARE MODE", names.join(", ")))
 }

@@ -12,7 +12,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cairn_sql_binder::ddl::SetTier;
+use cairn_sql_catalog::changes::stage_table;
 use cairn_sql_catalog::edit::new_spaces;
+use cairn_sql_catalog::remote_ddl::copies::{RemoteLock, needed_objects};
 use cairn_sql_catalog::schema::{ForeignKey, Table};
 use cairn_sql_catalog::sharding::{BucketMap, BucketPlacement};
 use cairn_sql_commands::ddl::{DdlContext, apply, online, stop_from_catalog_error};
@@ -23,10 +25,11 @@ use cairn_sql_exec::moved_rows::MovingRows;
 use cairn_sql_exec::transaction::control;
 use cairn_sql_router::placement::{TableLocation, is_cross_shard_after_move};
 use cairn_sql_types::{Datum, SqlError, SqlState};
+use cairn_txn::LockMode;
 
 use crate::dml::insert;
 use crate::schema::propagate::{self, InitialValues};
-use crate::schema::{migration, offline_move, partitions, rebalancer, redistribute};
+use crate::schema::{migration, offline_move, partitions, provision, rebalancer, redistribute};
 use crate::state::CoreStateExt;
 use crate::state::RemoteStateExt;
 
@@ -106,6 +109,10 @@ async fn move_whole_table(
     deadline: Option<Instant>,
     client: &mut impl Client,
 ) -> Result<(), Failure> {
+    // The catalog changes only at the end, and the table's types must stay the same until then.
+    for object in needed_objects(&backend.catalog(), [old]) {
+        provision::lock(backend, RemoteLock::Copies(object), LockMode::KeyShare, deadline).await?;
+    }
     let new = create_migration_target(backend, moved, deadline, client).await?;
     migration::migrate_table(backend, (old, &new), users, deadline).await?;
     let moved = Table { references_off: old.references_off, triggers: old.triggers.clone(), ..(*new).clone() };
@@ -134,7 +141,10 @@ async fn create_migration_target(
         let change = |ddl: &mut DdlContext<'_>| {
             let spaces = new_spaces(ddl.edit.shard, ddl.edit.txn, moved, moved.space.engine())
                 .map_err(stop_from_catalog_error)?;
-            ddl.edit.catalog.put_table(Table { references_off: true, triggers: Vec::new(), ..spaces.apply(moved) });
+            stage_table(
+                &mut ddl.edit.catalog,
+                Table { references_off: true, triggers: Vec::new(), ..spaces.apply(moved) },
+            );
             Ok(String::new())
         };
         apply::change_catalog(backend, deadline, client, false, &[change]).await?;

@@ -26,6 +26,7 @@ use crate::constraints::foreign_keys;
 use crate::dml::{batches, global_tables};
 use crate::participant::databases;
 use crate::participant::pool::{self, Participant};
+use crate::schema::extensions;
 use crate::state::RemoteStateExt;
 use crate::transaction::deadlock;
 
@@ -282,11 +283,14 @@ fn full_scan_lock_command(lock: &str, mode: &str) -> String {
 
 /// Commits a transaction that may have participants on other replica sets.
 pub(crate) async fn commit_with_participants(backend: &mut Backend, client: &mut impl Client) -> Result<(), SqlError> {
-    let settled = match foreign_keys::run_deferred_cross_shard_checks(backend, true, backend.statement_deadline()).await
-    {
-        Ok(()) => global_tables::sync_global_replicas(backend, backend.statement_deadline()).await,
-        failed => failed,
-    };
+    let mut settled =
+        match foreign_keys::run_deferred_cross_shard_checks(backend, true, backend.statement_deadline()).await {
+            Ok(()) => global_tables::sync_global_replicas(backend, backend.statement_deadline()).await,
+            failed => failed,
+        };
+    if settled.is_ok() && backend.state.active_ref().is_some_and(|active| active.catalog.is_some()) {
+        settled = Box::pin(extensions::send_uncommitted(backend, true, backend.statement_deadline())).await;
+    }
     if let Err(failure) = settled {
         let failure = redact(backend, None, failure);
         control::abort_transaction(backend, client);

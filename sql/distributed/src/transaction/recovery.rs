@@ -7,8 +7,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cairn_sql_catalog::decision_log;
 use cairn_sql_catalog::schema::Table;
+use cairn_sql_catalog::{Oid, decision_log};
 use cairn_sql_exec::core::Core;
 use cairn_sql_exec::transaction::in_doubt::{CLUSTER_ID_PREFIX, is_cluster_id};
 use cairn_sql_types::{SqlError, SqlState};
@@ -61,8 +61,8 @@ pub(crate) struct Coordinator {
     pub(crate) rebalance_lock: tokio::sync::Mutex<()>,
     pub(crate) rebalancer: Rebalancer,
     pub(crate) idle_sessions: crate::participant::idle::IdleSessions,
-    /// The table whose replica sets are currently changing its engine.
-    pub(crate) engine_change: RefCell<Option<Arc<Table>>>,
+    /// The tables whose replica sets are currently changing their engines, each with its database.
+    pub(crate) engine_changes: RefCell<Vec<(Oid, Arc<Table>)>>,
     /// The error of the last rebalancing round, or an empty string.
     pub(crate) rebalance_error: RefCell<String>,
 }

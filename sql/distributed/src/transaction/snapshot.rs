@@ -41,7 +41,7 @@ use crate::participant::pool::{self, DistributedState, Participant};
 use crate::participant::setup::Step;
 use crate::query::compiled::{Compiled, choose_shard, compiled};
 use crate::query::locking;
-use crate::schema::set_engine;
+use crate::schema::{extensions, set_engine};
 use crate::state::{CoreStateExt, RemoteStateExt};
 use crate::transaction::clock_steps::{ClockStep, fix_snapshot};
 use crate::transaction::lock_waits::remote_waits;
@@ -201,6 +201,11 @@ pub async fn begin_distributed_read(
         backend.remote_state.get_mut().use_shard(CATALOG_SHARD)?;
     }
     ensure_current_placement(backend, prepared)?;
+    if backend.state.active_ref().is_some_and(|active| active.catalog.is_some())
+        && backend.accesses_remote_tables(prepared)
+    {
+        Box::pin(extensions::send_uncommitted(backend, false, deadline)).await?;
+    }
     if (runs_others || prepared.is_staged()) && !backend.core.is_reader() && backend.call_depth() == 0 {
         Box::pin(timestamps::await_parts_on_tables(backend, prepared, None, deadline)).await?;
     }

@@ -72,6 +72,12 @@ impl LeaseServer {
         self.0.grantor.outdated.find_placement_member.get_or_init(|| find);
     }
 
+    /// Sets the function that names a member of the primary replica set which ignores the records of unused copies.
+    #[doc(hidden)]
+    pub fn watch_copy_records(&self, find: FindOutdatedMember) {
+        self.0.grantor.outdated.find_copy_member.get_or_init(|| find);
+    }
+
     /// Serves an instance until the link fails, and renews its lease while `is_member` is set. An instance has one link
     /// at a time, which must not write unless the leader has its Raft lease.
     pub fn serve(

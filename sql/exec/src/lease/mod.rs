@@ -35,10 +35,11 @@ pub use self::grantor::{Revocation, revoke_caches, serve_coordinators};
 pub use self::holder::LeaseHolder;
 pub use self::image::Profile;
 pub use self::link::LeaseServer;
+pub(crate) use self::upgrade::followers_check_partitions;
 #[doc(hidden)]
 pub use self::upgrade::{
-    admit_definitions, admit_new_formats, allows_concurrent_ddl, allows_placement_format_2, common_key_format,
-    gates_definitions,
+    admit_definitions, admit_new_formats, allows_concurrent_ddl, allows_placement_format_2, allows_unused_copies,
+    common_key_format, gates_definitions,
 };
 
 /// The OIDs of a database and of one of its tables.

@@ -33,6 +33,8 @@ pub(super) struct OutdatedInstances {
     pub(super) catalog_holders: RefCell<BTreeSet<String>>,
     /// Finds a member that does not read it.
     pub(super) find_placement_member: OnceCell<FindOutdatedMember>,
+    /// Finds a member that ignores the records of unused copies.
+    pub(super) find_copy_member: OnceCell<FindOutdatedMember>,
 }
 
 /// Returns a table's gated definitions: its coordinator checks, its cross-shard EXCLUDE and deferrable unique
@@ -136,6 +138,17 @@ pub(super) fn new_object_kinds(catalog: &Catalog) -> Vec<String> {
 /// the first release that does.
 pub fn allows_concurrent_ddl(core: &Core) -> bool {
     common_key_format(core) >= DIGEST_FORMAT && allows_placement_format_2(core)
+}
+
+/// Returns whether every possible leader would drop the copies of types and routines that concurrent DDL leaves on shards.
+pub fn allows_unused_copies(core: &Core) -> bool {
+    !core.has_remote_tiers() || core.grantor.outdated.find_copy_member.get().is_none_or(|find| find().is_none())
+}
+
+/// Returns whether every follower detects a change of a partition that leaves its ancestors unchanged. The release that
+/// added the records of unused copies is the first that does.
+pub(crate) fn followers_check_partitions(core: &Core) -> bool {
+    core.grantor.outdated.find_copy_member.get().is_none_or(|find| find().is_none())
 }
 
 /// Fails with 55000 if a change adds the first object of a kind that a running instance cannot load.

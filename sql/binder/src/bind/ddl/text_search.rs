@@ -25,7 +25,12 @@ use crate::object::ObjectDdl;
 pub(super) fn bind_text_search(binder: &mut Binder<'_>, syntax: &TextSearchStatement) -> Result<Ddl, SqlError> {
     let TextSearchStatement { kind, name, action, tag } = syntax;
     if let TextSearchAction::Create(options) = action {
-        return Ok(Ddl::Object(ObjectDdl::Put { object: create(binder, kind, name, options)?, tag }));
+        let object = create(binder, kind, name, options)?;
+        // A coordinator sends all its objects with each change, and those that a shard already has must lock nothing.
+        let is_known = binder.catalog.objects.get(object.oid).is_some_and(|own| {
+            (own.schema, &own.name, own.text_search()) == (object.schema, &object.name, object.text_search())
+        });
+        return Ok(if is_known { Ddl::Accepted { tag } } else { Ddl::Object(ObjectDdl::Put { object, tag }) });
     }
     let found = binder.catalog.objects.get(Oid(resolve(binder, kind, name)?));
     let mut object = Object::clone(found.ok_or_else(|| SqlError::unsupported(format!("changing a built-in {kind}")))?);

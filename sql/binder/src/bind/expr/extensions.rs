@@ -7,6 +7,7 @@ use cairn_sql_types::resolve::{self, Callable, FunctionMatch, ResolvedOperator, 
 use cairn_sql_types::{SqlError, SqlState, TypeId, aggregates, extension, functions, operators};
 
 use super::user_operator::{builtin_operands, types_after_casts};
+use crate::BindSettings;
 use crate::bind::Binder;
 use crate::bind::ddl::index::{no_default_class, no_such_class};
 use cairn_sql_parser::ast::ObjectName;
@@ -57,13 +58,30 @@ pub(super) fn resolve_operator(
     left: Option<TypeId>,
     right: TypeId,
 ) -> Result<ResolvedOperator, SqlError> {
+    resolve_operator_in(binder, None, symbol, left, right)
+}
+
+/// Like [`resolve_operator`], for an operator that may be qualified with a schema.
+pub(super) fn resolve_operator_in(
+    binder: &Binder<'_>,
+    schema: Option<&str>,
+    symbol: &str,
+    left: Option<TypeId>,
+    right: TypeId,
+) -> Result<ResolvedOperator, SqlError> {
     let both = [left.unwrap_or(right), right];
     let actual = &both[usize::from(left.is_none())..];
     let (left, right) = match types_after_casts(binder, actual, || builtin_operands(binder, symbol, actual.len())) {
         Some(types) => (left.and(Some(types[0])), types[actual.len() - 1]),
         None => (left, right),
     };
-    resolve::operator_among(symbol, left, right, &|name| binder.catalog.has_extension(Some(name)))
+    let is_hidden = |name: &str| {
+        name == "intarray"
+            && matches!(symbol, "@>" | "<@" | "&&")
+            && (binder.settings.search_path.iter().any(|own| own == BindSettings::WITHOUT_INTARRAY)
+                || schema == Some("pg_catalog") && binder.catalog.extension_schema(Some(name)) != Some(Oid::PG_CATALOG))
+    };
+    resolve::operator_among(symbol, left, right, &|name| binder.catalog.has_extension(Some(name)) && !is_hidden(name))
 }
 
 /// Returns the OIDs of the built-in functions and aggregates of this name.

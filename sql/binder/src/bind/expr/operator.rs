@@ -7,7 +7,7 @@ use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 
 use super::coerce::{LocatedExpr, coerce_implicit};
 use super::collation::{check_collation_known, expr_collation, merge_collations, operator_collation_use};
-use super::extensions::{has_operator_in, resolve_operator};
+use super::extensions::{has_operator_in, resolve_operator, resolve_operator_in};
 use super::fold::{call_or_constant, is_null_constant};
 use super::locale::localized_call;
 use super::nondeterministic::compare_keys;
@@ -91,7 +91,9 @@ pub(super) fn make_written_operator(
 ) -> Result<Expr, SqlError> {
     match find_user_operator(binder, op.schema.as_ref(), &op.symbol, &[left.expr.ty(), right.expr.ty()], op.pos)? {
         Some(found) => call_operator(binder, found, vec![left, right], op.pos),
-        None => make_builtin_operator(binder, &op.symbol, left, right, op.pos),
+        None => {
+            make_builtin_operator(binder, op.schema.as_ref().map(|own| &*own.text), &op.symbol, left, right, op.pos)
+        }
     }
 }
 
@@ -104,7 +106,7 @@ pub(crate) fn make_operator(
     pos: Pos,
 ) -> Result<Expr, SqlError> {
     let Some(found) = find_user_operator(binder, None, symbol, &[left.expr.ty(), right.expr.ty()], pos)? else {
-        return make_builtin_operator(binder, symbol, left, right, pos);
+        return make_builtin_operator(binder, None, symbol, left, right, pos);
     };
     if binder.view_edits.is_some() {
         let what = format!("an implied use of user-defined operator {symbol} in a stored query");
@@ -116,12 +118,14 @@ pub(crate) fn make_operator(
 
 fn make_builtin_operator(
     binder: &mut Binder<'_>,
+    schema: Option<&str>,
     symbol: &str,
     left: LocatedExpr,
     right: LocatedExpr,
     pos: Pos,
 ) -> Result<Expr, SqlError> {
-    let resolved = resolve_operator(binder, symbol, Some(left.ty()), right.ty()).map_err(|error| error.at(pos + 1))?;
+    let resolved =
+        resolve_operator_in(binder, schema, symbol, Some(left.ty()), right.ty()).map_err(|error| error.at(pos + 1))?;
     // `OPERATOR(s.=)` binds more tightly than `=`, so it would split a right operand such as `a || b`.
     if binder.view_edits.is_some() && !(is_comparison(symbol) && is_operator_call(&right.expr)) {
         rewrite_extension_name(binder, resolved.operator.oid, symbol, pos);
