@@ -15,7 +15,7 @@ use cairn_base::fault;
 use cairn_engine_api::{Cursor, Direction, EngineError, Entry, KeyRange, Timestamp};
 use smallvec::SmallVec;
 
-use crate::art::{VersionRef, Walk};
+use crate::art::{VersionRef, Walk, common_prefix_len};
 use crate::blocks::BlockKey;
 use crate::merged_walk::walk_merged;
 use crate::space::Space;
@@ -123,7 +123,8 @@ impl SpaceCursor {
 
     /// Runs a round in a space without blocks. Returns `false` if the writer has moved keys to a first block meanwhile.
     fn fill_from_tree(&mut self, guard: &Guard) -> bool {
-        let mut walk = self.space.tree.walk(self.from.as_ref().map(Vec::as_slice), self.direction, guard);
+        let from = self.from.as_ref().map(Vec::as_slice);
+        let mut walk = self.space.tree.walk_within(from, self.shared_bytes(), self.direction, guard);
         let dead_max = if self.space.dead_ranges.map.is_empty(guard) { ROUND_KEYS_MAX } else { ROUND_DEAD_KEYS_MAX };
         let last = self.copy_round(&mut walk, dead_max);
         if !self.space.blocks.is_empty(guard) {
@@ -134,6 +135,21 @@ impl SpaceCursor {
             self.continue_behind(key);
         }
         true
+    }
+
+    /// Returns how many leading bytes all remaining keys share with `from`. A round need not gather leaves beyond them.
+    fn shared_bytes(&self) -> usize {
+        let (Bound::Included(from) | Bound::Excluded(from), Bound::Included(to) | Bound::Excluded(to)) =
+            (&self.from, &self.to)
+        else {
+            return 0;
+        };
+        let common = common_prefix_len(from, to);
+        // The range of a prefix ends before the same prefix with a greater last byte.
+        let ends_prefix = self.direction == Direction::Forward
+            && matches!(self.to, Bound::Excluded(_))
+            && matches!((&from[common..], &to[common..]), ([low, ..], [high]) if low.checked_add(1) == Some(*high));
+        common + usize::from(ends_prefix)
     }
 
     /// Runs a round over the tree and the blocks.
@@ -178,6 +194,7 @@ impl SpaceCursor {
                 self.at_end = true;
                 return last;
             }
+            let mut prefetched = 0;
             for (position, newest) in group.iter().copied().enumerate() {
                 let key = newest.key();
                 if is_past(key, &self.to, self.direction) {
@@ -186,10 +203,10 @@ impl SpaceCursor {
                 }
                 last = Some(key);
                 if let Some((bytes, key_len)) = newest.visible(self.at).and_then(VersionRef::key_and_row) {
-                    if PREFETCHED_ROW_BYTES.contains(&bytes.len())
-                        && let Some(later) = group.get(position + PREFETCH_DISTANCE_ROWS)
-                    {
-                        later.prefetch_row(bytes.len());
+                    if PREFETCHED_ROW_BYTES.contains(&bytes.len()) {
+                        let end = group.len().min(position + 1 + PREFETCH_DISTANCE_ROWS);
+                        group[prefetched.max(position)..end].iter().for_each(|later| later.prefetch_row(bytes.len()));
+                        prefetched = end;
                     }
                     copy_row(bytes, key_len, &mut self.buffer);
                     rows += 1;

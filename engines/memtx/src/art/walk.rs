@@ -122,11 +122,22 @@ impl Tree {
     /// Starts a walk in `direction` at `from`, which is the lower bound of a forward walk or the upper bound of a
     /// backward walk.
     pub(crate) fn walk<'g>(&self, from: Bound<&[u8]>, direction: Direction, guard: &'g Guard) -> Walk<'g> {
+        self.walk_within(from, 0, direction, guard)
+    }
+
+    /// Like [`Self::walk`], but may end as soon as no further key begins with the first `shared` bytes of `from`.
+    pub(crate) fn walk_within<'g>(
+        &self,
+        from: Bound<&[u8]>,
+        shared: usize,
+        direction: Direction,
+        guard: &'g Guard,
+    ) -> Walk<'g> {
         let mut walk = Walk { guard, direction, stack: SmallVec::new(), first: None };
         match from {
             Bound::Unbounded => walk.enter(self.root(guard).view()),
-            Bound::Included(key) => walk.seek(self.root(guard).view(), key, true),
-            Bound::Excluded(key) => walk.seek(self.root(guard).view(), key, false),
+            Bound::Included(key) => walk.seek(self.root(guard).view(), key, true, shared),
+            Bound::Excluded(key) => walk.seek(self.root(guard).view(), key, false, shared),
         }
         walk
     }
@@ -166,7 +177,7 @@ impl<'g> Walk<'g> {
     }
 
     /// Descends along `bound`, and records at each node the children that are beyond it in the walk's direction.
-    fn seek(&mut self, root: View<'g>, bound: &[u8], included: bool) {
+    fn seek(&mut self, root: View<'g>, bound: &[u8], included: bool, shared: usize) {
         let forward = self.direction == Direction::Forward;
         let mut view = root;
         let mut depth = 0;
@@ -205,7 +216,9 @@ impl<'g> Walk<'g> {
             frame.beyond = Some(byte);
             // The terminal sorts below all children, so only a backward walk still has to visit it.
             frame.terminal = !forward;
-            self.stack.push(frame);
+            if depth >= shared {
+                self.stack.push(frame);
+            }
             let Some(child) = node.find(byte) else { return };
             view = child.load(self.guard).view();
             depth += 1;
