@@ -21,6 +21,13 @@ const BY_NAME: &str =
 /// RocksDB 11 then reports those rows as corrupt. Preserving write times, here for 200 years, prevents the zeroing.
 const KEEP_TIMESTAMPS: &str = "preserve_internal_time_seconds=6307200000";
 
+/// Flushes and compactions put the blocks that they write into the cache, so data that fits there stays there.
+const PREPOPULATE: &str = "prepopulate_block_cache=kFlushAndCompaction";
+
+/// The shares of the cache for blocks that were read repeatedly, and for those read once or flushed. In a full cache,
+/// the output of compactions replaces only the rest.
+const CACHE_POOLS: &str = "high_pri_pool_ratio=0.5;low_pri_pool_ratio=0.4";
+
 /// The number of RocksDB info log files to keep, and the size of each in bytes.
 const LOG_FILES: usize = 4;
 const LOG_BYTES: usize = 4 << 20;
@@ -33,22 +40,27 @@ pub(crate) fn options(config: &VinylConfig, file: &FileOptions, erased: Arc<Eras
     if file.has_blobs {
         options = options.get_options_from_string(KEEP_TIMESTAMPS)?;
     }
+    tune(config, file, &mut options)?;
     options.set_compaction_filter_factory(EraseFactory(erased));
-    tune(config, file, &mut options);
     Ok(options)
 }
 
 /// Returns the same options for a database without versions, to measure vinyl's overhead over RocksDB.
 pub fn bare_options(config: &VinylConfig) -> Options {
     let mut options = Options::default();
-    tune(config, &FileOptions::default(), &mut options);
+    tune(config, &FileOptions::default(), &mut options).expect("RocksDB has the options that are set by name");
     options
 }
 
-fn tune(config: &VinylConfig, file: &FileOptions, options: &mut Options) {
-    options.create_if_missing(true);
-    let cache = Cache::new_lru_cache(config.block_cache_bytes - row_cache::share_of(config.block_cache_bytes));
+fn tune(config: &VinylConfig, file: &FileOptions, options: &mut Options) -> Result<(), Error> {
+    let bytes = config.block_cache_bytes - row_cache::share_of(config.block_cache_bytes);
+    let cache = Cache::new_lru_cache(bytes);
     options.set_block_based_table_factory(&table(config, file.filter, &cache));
+    // A cache with pools can be created only by name, and blob files cannot share such a cache.
+    let pooled =
+        if file.has_blobs { String::new() } else { format!("block_cache={{capacity={bytes};{CACHE_POOLS}}};") };
+    *options = options.get_options_from_string(format!("block_based_table_factory={{{pooled}{PREPOPULATE}}}"))?;
+    options.create_if_missing(true);
     if file.has_blobs {
         blobs(file, &cache, options);
     }
@@ -64,6 +76,7 @@ fn tune(config: &VinylConfig, file: &FileOptions, options: &mut Options) {
         options.enable_statistics();
         options.set_statistics_level(StatsLevel::ExceptHistogramOrTimers);
     }
+    Ok(())
 }
 
 /// Returns the options for blocks, indexes and filters.

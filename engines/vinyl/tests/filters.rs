@@ -163,6 +163,17 @@ fn absent_keys_are_known_without_the_disk() {
 }
 
 #[test]
+fn flushed_rows_stay_in_memory() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let vinyl = open(&directory);
+    load(&vinyl);
+    let resident = vinyl.capabilities().resident.expect("vinyl can read from memory only");
+    for n in 0..ROWS {
+        assert!(resident.get_resident(SPACE, &key(2 * n), at(4), &mut Vec::new()).expect("the flush has cached it"));
+    }
+}
+
+#[test]
 fn fresh_writes_are_in_memory() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let vinyl = open(&directory);

@@ -410,6 +410,12 @@ fn a_search_resumes_after_reads_from_disk() {
         ("select count(*), sum(id) from t where nums @> '{0,10}'", "500,751500"),
         ("select count(*), min(id) from t where to_tsvector('simple', 'w' || id) @@ 'w2:* | w7'", "1112,2"),
         ("select id from t where nums && '{3100,1600,107}' order by id limit 2", "7;1500"),
+        // The search looks up the rare tokens' rows in the frequent token's list, which lacks a few of them.
+        (
+            "select count(*) from t where nums @> '{0}' 
+             and nums && array(select 100 + i * 50 + (i % 20 = 0)::int from generate_series(1, 59) i)",
+            "57",
+        ),
         // A fetch must read beyond the entries that the transaction has deleted.
         ("begin; delete from t where id <= 2990; select count(*) from t where nums @> '{0}'", "5"),
         ("with gone as (delete from t where nums @> '{1,11}' returning id) select count(*) from gone", "500"),
