@@ -16,6 +16,7 @@ use crate::error::CatalogError;
 use crate::extension::{Extension, StoredExtension};
 use crate::functions::OWNER;
 use crate::object_locks::{self, WrittenRow};
+use crate::partition::locks::list_key;
 use crate::schema::{Oid, Relation, Schema, Sequence, Table, View};
 use crate::snapshot::Catalog;
 use crate::spaces::{COUNTERS, DDL_LOCK_KEY, FIRST_USER_SPACE, Kind, OBJECTS, engine_options, object_key};
@@ -160,7 +161,7 @@ impl<'a> Edit<'a> {
         let mut changed = moved.apply(table);
         moved.spaces.iter().try_for_each(|(old, _)| self.drop_space(*old))?;
         self.mark_rewritten(&mut changed);
-        self.put_table(changed).map(drop)
+        self.put_definition(changed).map(drop)
     }
 
     pub(crate) fn store_table(&mut self, table: &Table) -> Result<(), CatalogError> {
@@ -177,16 +178,36 @@ impl<'a> Edit<'a> {
         }
     }
 
-    /// Writes the catalog rows of a partition's ancestors again. A statement that reaches the partition through one of
-    /// them locks only that row, so this makes it wait for the change, and detect it if its snapshot is older.
-    fn touch_ancestors(&mut self, table: &Table) -> Result<(), CatalogError> {
-        let ancestors: Vec<Arc<Table>> = self.catalog.ancestors(table).cloned().collect();
+    /// Declares that statements lock the partitions that they reach, so that changing one need not lock its ancestors.
+    #[doc(hidden)]
+    pub fn spare_ancestors(&mut self) {
+        Uncommitted::of(&mut self.catalog).edit.spares_ancestors = true;
+    }
+
+    /// Writes the catalog rows of a partition's ancestors again, for statements that lock only those. They then wait
+    /// for the change, and detect it if their snapshot is older. After [`Self::spare_ancestors`], this affects only a
+    /// parent that gains or loses the partition.
+    fn touch_ancestors(&mut self, table: &Table, changes_parent: bool) -> Result<(), CatalogError> {
+        let mut ancestors: Vec<Arc<Table>> = self.catalog.ancestors(table).cloned().collect();
+        if Uncommitted::of(&mut self.catalog).edit.spares_ancestors {
+            ancestors.truncate(usize::from(changes_parent));
+            if let Some(parent) = ancestors.first().filter(|parent| self.is_compatible(parent.oid)) {
+                self.shard.delete_covered(self.txn, COUNTERS, &list_key(&self.catalog, parent.oid))?;
+                Uncommitted::of(&mut self.catalog).attached.push(table.oid);
+            }
+        }
         ancestors.iter().rev().try_for_each(|ancestor| self.store_table(ancestor))
     }
 
-    /// Adds or replaces a table. For a partition, this also locks its ancestors.
+    /// Adds or replaces a table. For a partition, this may also lock its ancestors.
     pub fn put_table(&mut self, table: Table) -> Result<Arc<Table>, CatalogError> {
-        self.touch_ancestors(&table)?;
+        crate::filenode::record_rewrites(self, &table)?;
+        self.put_definition(table)
+    }
+
+    fn put_definition(&mut self, table: Table) -> Result<Arc<Table>, CatalogError> {
+        let had_parent = self.catalog.table(table.oid).is_some_and(|old| old.partition_of().is_some());
+        self.touch_ancestors(&table, !had_parent)?;
         self.store_table(&table)?;
         let oid = table.oid;
         match self.catalog.table(oid).cloned() {
@@ -315,7 +336,7 @@ impl<'a> Edit<'a> {
         }
         match self.catalog.relation_by_oid(oid).cloned() {
             Some(Relation::Table(table)) => {
-                self.touch_ancestors(&table)?;
+                self.touch_ancestors(&table, true)?;
                 self.delete(if table.is_temporary() { Kind::Temporary } else { Kind::Table }, oid)?;
                 for space in table.spaces() {
                     self.drop_space(space)?;

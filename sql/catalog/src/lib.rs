@@ -44,6 +44,8 @@ pub mod bucket_hash;
 #[doc(hidden)]
 pub mod capture_rules;
 #[doc(hidden)]
+pub mod catalog_context;
+#[doc(hidden)]
 pub mod change_log;
 #[doc(hidden)]
 pub mod changes;
@@ -60,7 +62,10 @@ pub mod error;
 pub mod expiry;
 pub mod extension;
 mod extension_classes;
+mod filenode;
 pub mod functions;
+#[doc(hidden)]
+pub mod generated_names;
 pub mod history;
 mod index;
 #[doc(hidden)]
@@ -74,6 +79,7 @@ pub mod late_commits;
 #[doc(hidden)]
 pub mod leased;
 pub mod load;
+mod lock_dependencies;
 pub mod name_list;
 pub mod notes;
 #[doc(hidden)]

@@ -276,7 +276,7 @@ async fn open_template(backend: &mut Backend, name: &str, deadline: Option<Insta
         }
     };
     let database = check_no_other_sessions(backend, "source database", name, oid, deadline).await?;
-    lock_objects(backend, deadline, &|_| vec![(ObjectLock::database(oid), LockMode::Update)]).await?;
+    lock_objects(backend, deadline, &|_| vec![(ObjectLock::template(oid), LockMode::Share)]).await?;
     if database.catalog().tables().any(|table| !table.clusters.is_empty() || !table.copies.is_empty()) {
         return Err(SqlError::unsupported("copying a template database that has rows on other replica sets").into());
     }

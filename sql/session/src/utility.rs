@@ -25,6 +25,7 @@ use cairn_sql_exec::settings::table::Definition;
 use cairn_sql_exec::settings::value;
 use cairn_sql_exec::time_travel::run_time_travel;
 use cairn_sql_exec::transaction::notify::{self, ListenAction};
+use cairn_sql_exec::transaction::partition_locks::{has_narrow_locks, with_ancestors};
 use cairn_sql_exec::transaction::state::isolation_name;
 use cairn_sql_exec::transaction::{control, deferred, locks, savepoint, snapshot, temp_objects, two_phase};
 use cairn_sql_plpgsql::{call, interpreter};
@@ -531,6 +532,10 @@ async fn run_lock_table(
         prepared = revalidate::rebind_if_stale(backend, prepared).await?;
         let Some(Bound::Utility(utility)) = prepared.statement() else { unreachable!("called for LOCK TABLE") };
         let Utility::LockTable { tables, .. } = &**utility else { unreachable!("called for LOCK TABLE") };
+        let tables = &match mode.is_strong() && !has_narrow_locks(&backend.core, &backend.activity) {
+            true => with_ancestors(&backend.catalog(), tables),
+            false => tables.clone(),
+        };
         for table in tables {
             locks::lock_table_explicitly(backend, table.oid, mode, wait, deadline).await?;
         }

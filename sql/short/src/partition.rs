@@ -6,14 +6,16 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use cairn_base::SpaceId;
+use cairn_base::{SpaceId, Timestamp};
 use cairn_sql_catalog::Catalog;
-use cairn_sql_catalog::partition::PartitionKey;
+use cairn_sql_catalog::partition::{PartitionKey, locks};
 use cairn_sql_catalog::schema::{IndexColumn, IndexKey, Oid, Table, TableKey};
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState};
+use cairn_txn::{Lock, TableLockMode};
 use rustc_hash::FxHashMap;
 
+use crate::api::{ExecContext, Stop};
 use crate::eval::Source;
 use crate::index_expr::IndexExpr;
 use crate::shape::{IndexRef, TableShape, decode_key};
@@ -34,8 +36,43 @@ pub(crate) fn locate<'c, 'k>(catalog: &'c Catalog, key: &'k [u8]) -> Result<(&'c
     found.ok_or_else(|| SqlError::internal("row belongs to no partition"))
 }
 
+/// Returns whether the statement must [lock](locks) the partitions of this table that it reaches.
+pub(crate) fn locks_partitions(exec: &ExecContext<'_>, table: &Table) -> bool {
+    exec.scratch.locks_on_access && table.is_partitioned() && !table.is_distributed()
+}
+
+/// Locks a table that the statement has reached. See [`locks::lock`].
+pub(crate) fn lock_reached(
+    exec: &mut ExecContext<'_>,
+    table: &Table,
+    mode: TableLockMode,
+    fixed: Option<Timestamp>,
+) -> Result<(), Stop> {
+    match locks::lock((&mut *exec.shard, &mut *exec.txn), exec.catalog, table, mode, fixed)? {
+        Lock::Queued(ticket) => Err(Stop::Wait(ticket)),
+        Lock::Granted | Lock::Skipped => Ok(()),
+    }
+}
+
+/// Locks the tables that have begun to reference a written partition of `root` since the statement was planned.
+pub(crate) fn lock_new_followers(
+    exec: &mut ExecContext<'_>,
+    (planned, root): (&Catalog, &Table),
+    partition: &Table,
+) -> Result<(), Stop> {
+    let catalog = exec.catalog;
+    if catalog.version == planned.version {
+        return Ok(());
+    }
+    let known = planned.followers(planned.table(partition.oid).map_or(root, |own| &**own), |_| true);
+    let new = catalog.followers(partition, |_| true).into_iter().filter(|oid| !known.contains(oid));
+    new.filter_map(|oid| catalog.table(oid))
+        .try_for_each(|own| lock_reached(exec, own, TableLockMode::RowExclusive, None))
+}
+
 /// Values that are built for a partition when a statement first reaches it, and that later executions reuse.
-pub(crate) struct PerPartition<T>(Mutex<FxHashMap<Oid, Arc<T>>>);
+/// Each is valid for one catalog version.
+pub(crate) struct PerPartition<T>(Mutex<FxHashMap<Oid, (u64, Arc<T>)>>);
 
 impl<T> Default for PerPartition<T> {
     fn default() -> Self {
@@ -44,13 +81,18 @@ impl<T> Default for PerPartition<T> {
 }
 
 impl<T> PerPartition<T> {
-    pub(crate) fn get(&self, table: Oid, build: impl FnOnce() -> Result<T, SqlError>) -> Result<Arc<T>, SqlError> {
+    pub(crate) fn get(
+        &self,
+        catalog: &Catalog,
+        table: Oid,
+        build: impl FnOnce() -> Result<T, SqlError>,
+    ) -> Result<Arc<T>, SqlError> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(value) = known.get(&table) {
+        if let Some((_, value)) = known.get(&table).filter(|(version, _)| *version == catalog.version) {
             return Ok(value.clone());
         }
         let value = Arc::new(build()?);
-        known.insert(table, value.clone());
+        known.insert(table, (catalog.version, value.clone()));
         Ok(value)
     }
 }
@@ -171,15 +213,17 @@ pub(crate) fn key_space(
 ) -> Result<Option<SpaceId>, SqlError> {
     match shape.table.is_partitioned() {
         false => Ok(Some(shape.space(which))),
-        true => routed_key_space(catalog, (shape, which), key),
+        true => routed_key_space(catalog, (shape, which), key, &mut Vec::new()),
     }
 }
 
-/// A unique key contains the partition key of every level, so its values suffice for routing.
-fn routed_key_space(
+/// A unique key contains the partition key of every level, so its values suffice for routing. `path` receives
+/// the partition of each level.
+pub(crate) fn routed_key_space(
     catalog: &Catalog,
     (shape, which): (&TableShape, IndexRef),
     key: &[u8],
+    path: &mut Vec<Oid>,
 ) -> Result<Option<SpaceId>, SqlError> {
     let (mut table, mut row) = (&shape.table, vec![Datum::Null; shape.table.columns.len()]);
     decode_key(shape.parts(which), key, &mut row)?;
@@ -188,6 +232,7 @@ fn routed_key_space(
             |own: &IndexColumn| shape.table.column(own.name(table)).map_or(Datum::Null, |(at, _)| row[at].clone());
         let values: Vec<Datum> = columns.iter().map(value).collect();
         let Some(partition) = catalog.partition_for(table, &values)? else { return Ok(None) };
+        path.push(partition.oid);
         table = partition;
     }
     partition_space(catalog, (shape, which), table).map(Some)

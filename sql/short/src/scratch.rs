@@ -22,6 +22,12 @@ pub struct Scratch {
     /// On a participant: the foreign keys that the statement leaves to its coordinator.
     #[doc(hidden)]
     pub delegated_keys: Option<Arc<str>>,
+    /// Whether statements lock the local partitions and referenced tables that they reach.
+    #[doc(hidden)]
+    pub locks_on_access: bool,
+    /// The partitions that a read without table locks has reached. It needs their locks if it takes the others.
+    #[doc(hidden)]
+    pub unlocked_partitions: std::collections::BTreeSet<Oid>,
     /// Present while a cursor's query runs.
     pub(crate) cursor: Option<ReturnedRows>,
     /// Receives the counts of scans and written rows.
@@ -58,6 +64,8 @@ impl Scratch {
             execution: None,
             view: None,
             delegated_keys: None,
+            locks_on_access: false,
+            unlocked_partitions: Default::default(),
             cursor: None,
             statistics,
         }

@@ -28,7 +28,7 @@ fn create_tables(client: &mut Client, placement: &str) {
 
 /// Checks whether a statement waits. Only an expected wait gets a short timeout, so a slow machine cannot fail this.
 #[track_caller]
-fn assert_waits(client: &mut Client, statement: &str, waits: bool, held: &str) {
+pub(crate) fn assert_waits(client: &mut Client, statement: &str, waits: bool, held: &str) {
     client.ok(if waits { "set lock_timeout = 1" } else { "set lock_timeout = '20s'" });
     client.ask(statement);
     assert_eq!(client.outcome(), if waits { "55P03" } else { "ok" }, "`{statement}` beside `{held}`");

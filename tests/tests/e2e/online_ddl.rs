@@ -190,8 +190,8 @@ fn a_partition_changes_while_its_parent_is_in_use() {
     create_table(&mut owner, "memtx");
     owner.ok("create table p (like t including all) partition by range (id);
         create table other partition of p for values from (minvalue) to (1); insert into p values (0, 0)");
+    owner.ok("alter table p attach partition t for values from (1) to (maxvalue)");
     for statement in [
-        "alter table p attach partition t for values from (1) to (maxvalue)",
         "create index concurrently on t (n)",
         "reindex table concurrently t",
         "alter table p detach partition t concurrently",

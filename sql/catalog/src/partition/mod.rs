@@ -7,11 +7,13 @@
 //! **Invariants**
 //! - A partition has the same live columns as its parent, by name and type, but possibly at other positions. A
 //!   [`ColumnMap`] converts between them.
-//! - A statement locks only the table that it names. Any change of a partition therefore also locks and rewrites the
-//!   catalog rows of all its ancestors; see [`crate::Edit::put_table`].
+//! - A statement [locks] each local partition that it reaches. In a sharded tree it locks only the table that it names,
+//!   so with shards any change of a partition also locks and rewrites the catalog rows of all its ancestors.
 
 mod bound;
 mod column_map;
+#[doc(hidden)]
+pub mod locks;
 mod prune;
 pub(crate) mod stored;
 

@@ -8,6 +8,7 @@ use cairn_sql_types::comparison::{Comparison, KeyValue};
 use cairn_sql_types::{Datum, SqlError};
 
 use super::bound::{MAX_TAG, VALUE_TAG, encode};
+use super::locks::Reached;
 use super::{PartitionKey, Partitions, Strategy};
 use crate::schema::{IndexColumn, IndexKey, Table};
 use crate::snapshot::Catalog;
@@ -74,28 +75,39 @@ impl Catalog {
                 .chain(crate::inheritance::descendants(self, table.oid))
                 .collect());
         }
-        let (Some(key), Some(bounds)) = (table.partition_key(), self.partition_bounds(table)) else {
-            return Ok(Vec::new());
-        };
-        let names = key.columns.iter().map(|column| KeyName::of(table, column)).collect();
-        let table_at = |at: &usize| bounds.spans.get(*at).map(|(_, table)| *table).or(bounds.default);
-        let mut oids = match (Level { table, key, names, bounds, operands }).select(restrictions)? {
-            Some(positions) => positions.iter().filter_map(table_at).collect(),
-            None => bounds.tables(),
-        };
-        if key.strategy == Strategy::List && oids.len() > 1 {
-            let mut seen = rustc_hash::FxHashSet::default();
-            oids.retain(|oid| seen.insert(*oid));
-        }
-        let mut leaves = Vec::new();
-        for partition in oids.into_iter().filter_map(|oid| self.table(oid)) {
-            match partition.is_partitioned() {
-                true => leaves.extend(self.prune(partition, restrictions, operands)?),
-                false => leaves.push(partition),
-            }
-        }
-        Ok(leaves)
+        Ok(Reached::of(self, table, restrictions, operands)?.leaves)
     }
+}
+
+pub(super) fn add_reached<'a>(
+    catalog: &'a Catalog,
+    table: &Table,
+    restrictions: &[Restriction],
+    operands: &[Datum],
+    reached: &mut Reached<'a>,
+) -> Result<(), SqlError> {
+    let (Some(key), Some(bounds)) = (table.partition_key(), catalog.partition_bounds(table)) else {
+        return Ok(());
+    };
+    let names = key.columns.iter().map(|column| KeyName::of(table, column)).collect();
+    let table_at = |at: &usize| bounds.spans.get(*at).map(|(_, table)| *table).or(bounds.default);
+    let mut oids = match (Level { table, key, names, bounds, operands }).select(restrictions)? {
+        Some(positions) => positions.iter().filter_map(table_at).collect(),
+        None => bounds.tables(),
+    };
+    if key.strategy == Strategy::List && oids.len() > 1 {
+        let mut seen = rustc_hash::FxHashSet::default();
+        oids.retain(|oid| seen.insert(*oid));
+    }
+    for partition in oids.into_iter().filter_map(|oid| catalog.table(oid)) {
+        if partition.is_partitioned() {
+            reached.inner.push(partition);
+            add_reached(catalog, partition, restrictions, operands, reached)?;
+        } else {
+            reached.leaves.push(partition);
+        }
+    }
+    Ok(())
 }
 
 fn union(selections: impl Iterator<Item = Result<Selection, SqlError>>) -> Result<Selection, SqlError> {

@@ -6,6 +6,7 @@ use std::time::Instant;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::execute::bulk_load;
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::plan::revalidate::is_plan_current;
 use cairn_sql_exec::tag::Tag;
 use cairn_sql_exec::transaction::deferred::check_pending_constraints;
 use cairn_sql_short::Stop;
@@ -57,6 +58,12 @@ pub(crate) async fn insert_batch(
                 backend.resolve_stop(stop, deadline).await?;
                 backend.yield_and_check(deadline).await?;
                 suspended = execution;
+            }
+            // A partition may have received a trigger or a check since COPY began.
+            Err(Stop::Aside) if target.table.is_partitioned() && !is_plan_current(backend, &target.prepared) => {
+                backend.restart_statement()?;
+                target.insertion = Insertion::ByBatch;
+                return Box::pin(nested::insert_batch(backend, target, &batch.rows, deadline)).await;
             }
             Err(stop) => backend.wait_and_restart(stop, deadline).await?,
         }

@@ -16,6 +16,7 @@ use cairn_sql_exec::client::Client;
 use cairn_sql_exec::execute::bulk_load;
 use cairn_sql_exec::failure::{Failure, catalog_error, txn_error};
 use cairn_sql_exec::transaction::locks;
+use cairn_sql_exec::transaction::partition_locks::has_narrow_locks;
 use cairn_sql_short::Stop;
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Access, Direction, Isolation, KeyRange, LockMode, TxnError, Wait};
@@ -71,8 +72,8 @@ pub(crate) async fn maybe_switch_spaces(
     }
     let wait = if parts >= WAIT_PARTS { Wait::Wait } else { Wait::NoWait };
     backend.begin_statement()?;
-    // Other transactions reach a partition under the lock of any of its ancestors.
-    let ancestors: Vec<_> = backend.catalog().ancestors(&target.table).cloned().collect();
+    let is_narrow = has_narrow_locks(&backend.core, &backend.activity);
+    let ancestors: Vec<_> = backend.catalog().ancestors(&target.table).filter(|_| !is_narrow).cloned().collect();
     for table in ancestors.iter().rev().chain([&target.table]) {
         match locks::lock_table_exclusive(backend, table, wait, deadline).await {
             Err(Failure::Sql(error)) if error.state() == SqlState::LOCK_NOT_AVAILABLE => return Ok(()),

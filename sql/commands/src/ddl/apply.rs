@@ -30,6 +30,7 @@ use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::transaction::control::copy_sequence_counter;
 use cairn_sql_exec::transaction::locks::table_tag;
+use cairn_sql_exec::transaction::partition_locks::has_narrow_locks;
 use cairn_sql_short::Stop;
 use cairn_sql_short::ddl::{DataContext, ScanPosition, Step, Task};
 use cairn_sql_types::{Datum, SqlError};
@@ -169,6 +170,10 @@ async fn try_catalog_changes(
         let (changed, tasks) = try_catalog_change(backend, temporary, |ddl| {
             if let Some(Binding { plan, .. }) = binding {
                 ddl.edit.set_compatible(&plan.compatible, &plan.additive);
+                // The plan decides, even if the server has received shards since.
+                if plan.is_narrow {
+                    ddl.edit.spare_ancestors();
+                }
             }
             change(ddl)
         })?;
@@ -245,12 +250,16 @@ pub(crate) fn try_catalog_change(
 ) -> Result<(ChangeResult, Vec<Task>), Stop> {
     let temporary_schema = backend.temporary_schema();
     let is_participant = backend.is_participant();
+    let is_narrow = has_narrow_locks(&backend.core, &backend.activity);
     let had_temporary = backend.temporary_objects().is_some();
     let (core, base, bind) = (backend.core.clone(), backend.catalog(), backend.bind_settings());
     let (changed, (new_counters, copied_counters), tasks, mut catalog) = backend.run_ddl_step(&base, |data| {
         let DataContext { shard, txn, eval, row_ids, scratch, .. } = data;
         let mut edit = Edit::new(shard, txn, &base);
         edit.temporary = temporary;
+        if is_narrow {
+            edit.spare_ancestors();
+        }
         edit.creator = bind.identity.role;
         let mut ddl = DdlContext {
             edit,

@@ -28,13 +28,15 @@ pub(super) struct LockAttempts {
     locks: Vec<(Oid, TableLockMode)>,
     closed: ClosedTables,
     wait: Duration,
+    /// Whether the request stays in the queue. If not, it only finds the blockers and detects a deadlock.
+    queues: bool,
     first_request: Option<Instant>,
 }
 
 impl LockAttempts {
     pub(super) fn new(tables: &[Oid], mode: TableLockMode) -> Self {
         let locks = tables.iter().map(|table| (*table, mode)).collect();
-        Self { locks, closed: ClosedTables::default(), wait: FIRST_WAIT, first_request: None }
+        Self { locks, closed: ClosedTables::default(), wait: FIRST_WAIT, queues: true, first_request: None }
     }
 
     /// Returns `true` with all locks, or `false` with none when the caller should call again.
@@ -53,6 +55,7 @@ impl LockAttempts {
         });
         let tag = locks::table_tag(backend.database.catalog_spaces.objects, table);
         let lock_timeout = Duration::from_millis(backend.settings.decoded().lock_timeout_ms);
+        self.queues = false;
         for _ in 0..POLLS_MAX {
             backend.activity.wait_event.set(Some(("Lock", "virtualxid", core.now())));
             let slept = backend.interruptible(deadline, core.sleep(POLL_INTERVAL)).await;
@@ -60,6 +63,7 @@ impl LockAttempts {
             slept?;
             if core.with_shard(|shard| blockers.iter().all(|txn| tag.held_mode(shard, *txn).is_none())) {
                 self.wait = self.wait.saturating_add(self.wait / 8);
+                self.queues = true;
                 break;
             } else if !lock_timeout.is_zero() && core.instant() >= since + lock_timeout {
                 return Err(lock_timeout_error().into());
@@ -81,7 +85,9 @@ impl LockAttempts {
             match backend.with_txn(|shard, txn| tag.lock_at_snapshot(shard, txn, mode, Wait::Wait)) {
                 Ok(Lock::Queued(ticket)) => {
                     let left = end.saturating_duration_since(core.instant());
-                    if let Ok(granted) = core.timeout(left, locks::wait_for_lock(backend, ticket, deadline)).await {
+                    if self.queues
+                        && let Ok(granted) = core.timeout(left, locks::wait_for_lock(backend, ticket, deadline)).await
+                    {
                         granted?;
                         continue;
                     }
@@ -106,7 +112,7 @@ pub(super) async fn lock_exclusively(
     tables: &[Oid],
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
-    let mut attempts = LockAttempts::new(tables, TableLockMode::AccessExclusive);
+    let mut attempts = LockAttempts { queues: false, ..LockAttempts::new(tables, TableLockMode::AccessExclusive) };
     while !attempts.attempt(backend, deadline).await? {}
     Ok(())
 }

@@ -31,6 +31,7 @@ pub mod lock_order;
 pub(crate) mod locking;
 pub(crate) mod materialized;
 pub(crate) mod move_schema;
+mod narrow_locks;
 mod object;
 pub mod online;
 mod parallel;
@@ -69,6 +70,7 @@ use cairn_sql_exec::failure::{Failure, catalog_error};
 use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate;
+use cairn_sql_exec::transaction::partition_locks::has_narrow_locks;
 use cairn_sql_exec::transaction::{deferred, in_doubt, locks};
 use cairn_sql_short::Stop;
 use cairn_sql_short::ddl::Task;
@@ -278,8 +280,13 @@ async fn try_local_ddl(
         }
         _ => {}
     }
-    let (tables, is_online) =
+    let (mut tables, is_online) =
         (tables_to_lock(backend, ddl), alone && !temporary && online::begin_online_move(backend, ddl));
+    if let Some(moved) = lock_modes::moved_table(ddl).filter(|own| own.partition_of().is_some())
+        && has_narrow_locks(&backend.core, &backend.activity)
+    {
+        tables = vec![moved.clone()];
+    }
     let concurrent = locked.binding.as_ref().filter(|binding| binding.plan.is_concurrent);
     let index_build = concurrent.filter(|_| ddl.runs_alone().is_some());
     let online_build = index_build.filter(|_| {

@@ -10,12 +10,14 @@ use std::time::{Duration, Instant};
 use cairn_base::Timestamp;
 use cairn_base::seam::HAS_THREADS;
 use cairn_sql_catalog::Catalog;
+use cairn_sql_catalog::changes::has_own_change;
 use cairn_sql_catalog::schema::{Index, Table};
 use cairn_sql_short::{Answer, Done, ExecContext, Limits, Request, ShortPlan, Stop};
 use cairn_sql_types::error_cause::Cause;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::memory_quota::MemoryCharge;
 use cairn_sql_types::{Datum, SqlError, SqlState};
+use cairn_txn::{TableLockMode, Wait};
 
 use crate::backend::Backend;
 use crate::client::Client;
@@ -264,8 +266,19 @@ impl Run<'_> {
         if !self.can_escalate || !backend.statement.scratch.can_resume() || !self.plan.is_read_only() {
             return true;
         }
+        let objects = backend.database.catalog_spaces.objects;
         matches!(locks::try_lock_statement_tables(backend, self.prepared), Ok(None))
             && revalidate::is_plan_current(backend, self.prepared)
+            && (backend.core.is_reader()
+                || backend.is_in_past()
+                || std::mem::take(&mut backend.statement.scratch.unlocked_partitions).into_iter().all(|partition| {
+                    let tag = locks::table_tag(objects, partition);
+                    backend
+                        .with_txn(|shard, txn| {
+                            tag.lock_at_snapshot(shard, txn, TableLockMode::AccessShare, Wait::NoWait)
+                        })
+                        .is_ok()
+                }))
     }
 
     async fn resolve(&self, backend: &mut Backend, stop: Stop, progress: &mut Progress) -> Result<Next, Failure> {
@@ -467,6 +480,10 @@ pub(crate) fn check_tables_unchanged(
     let tables = plan.tables().iter().filter_map(|oid| before.table(*oid));
     let partitions = |catalog: &Catalog, table| catalog.partition_bounds(table).map(|bounds| bounds.tables());
     for table in tables.flat_map(|table| std::iter::once(table).chain(before.descendants(table))) {
+        // Other transactions can attach partitions, and change those that the plan has not locked.
+        if table.is_in_partition_tree() && !table.is_temporary() && !has_own_change(now, table.oid) {
+            continue;
+        }
         let command = match now.table(table.oid) {
             None => "DROP TABLE",
             Some(new) if new.columns.len() != table.columns.len() => "ALTER TABLE",

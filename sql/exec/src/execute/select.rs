@@ -8,6 +8,7 @@ use std::time::Instant;
 use cairn_base::LogIndex;
 use cairn_sql_analytics::{Analytics, Input, PreparedQuery, Rows};
 use cairn_sql_binder::tree::{OutputColumn, Query, Statement};
+use cairn_sql_catalog::changes::without_later_partitions;
 use cairn_sql_short::{RowSink, RowView};
 use cairn_sql_types::memory_quota::MemoryQuota;
 use cairn_sql_types::{Datum, SqlError};
@@ -32,6 +33,7 @@ use crate::failure::{Failure, txn_error};
 use crate::functions::host::PoolHost;
 use crate::functions::set_config::SharedSettingChanges;
 use crate::plan::prepared::Prepared;
+use crate::transaction::partition_locks::lock_query_partitions;
 use crate::transaction::{locks, notify, timestamps};
 
 /// The number of rows encoded for the client before the session yields the core.
@@ -112,6 +114,11 @@ pub async fn run_query(
     }
     backend.consecutive_reads = 0;
     prepared = locks::lock_local_tables(backend, prepared, deadline).await?;
+    if let Some(query) = prepared.query().filter(|_| !prepared.is_fragment)
+        && Box::pin(lock_query_partitions(backend, (query, &*prepared), params, None, deadline)).await?
+    {
+        backend.restart_statement()?;
+    }
     let rows = start_analytics(backend, &prepared, params, deadline).await?;
     stream_rows(backend, rows, prepared.columns().unwrap_or(&[]), options, deadline, client).await
 }
@@ -172,6 +179,7 @@ pub(crate) async fn collect_external(
         }
     };
     let view = backend.statement.scratch.execution.as_ref().map(|execution| execution.view());
+    Box::pin(lock_query_partitions(backend, (&**query, prepared), params, view, deadline)).await?;
     let start = run_plan(planned, backend.memory_quota());
     let running = start_on_pool(backend, start, view, prepared, params, deadline).await?;
     Ok(collect_rows(backend, running, deadline).await?.rows.into())
@@ -214,6 +222,7 @@ pub async fn start_query(
         }
     };
     let start = run_plan(planned, backend.memory_quota());
+    Box::pin(lock_query_partitions(backend, (query, prepared), params, None, deadline)).await?;
     start_on_pool(backend, start, None, prepared, params, deadline).await
 }
 
@@ -276,6 +285,10 @@ pub async fn start_on_pool(
         interrupts::wait_applied(backend, frozen.ready, &spaces, deadline).await?;
     }
     let view = frozen.view;
+    let catalog = without_later_partitions(&catalog, view.at()).map_or(catalog, |mut earlier| {
+        earlier.renew_version();
+        Arc::new(earlier)
+    });
     let reads = view.read_log().clone();
     let cancel = Arc::new(AtomicBool::new(false));
     let set_config = Arc::default();

@@ -120,6 +120,9 @@ impl Backend {
     /// Starts a statement in the running transaction.
     pub fn begin_statement(&mut self) -> Result<(), SqlError> {
         self.statement.scratch.discard_progress();
+        if !self.statement.scratch.unlocked_partitions.is_empty() {
+            self.statement.scratch.unlocked_partitions.clear();
+        }
         self.statement.scratch.view = self.statement.frame.inherited_view;
         self.offloaded.clear();
         self.connection.proof.fresh = false;

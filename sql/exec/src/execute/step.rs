@@ -13,6 +13,7 @@ use crate::core::Core;
 use crate::execute::offload::OffloadPolicy;
 use crate::functions::facts::LazyFacts;
 use crate::functions::host::SessionHost;
+use crate::transaction::partition_locks::locks_on_access;
 use crate::transaction::state::TransactionState;
 
 impl Backend {
@@ -33,6 +34,7 @@ impl Backend {
         params: &[Datum],
     ) -> T {
         let catalog = self.catalog();
+        self.statement.scratch.locks_on_access = locks_on_access(&self.core, &self.activity);
         let (limits, replica) =
             (Limits { rows_visited_max: None, ..Limits::default() }, self.settings.decoded().replica);
         self.with_step_context(&catalog, true, |core, state, scratch, eval| {

@@ -9,7 +9,7 @@ use cairn_sql_types::SqlError;
 use cairn_txn::{Lock, LockMode, TableLockMode};
 
 use crate::backend::Backend;
-use crate::failure::{catalog_error, txn_error};
+use crate::failure::{catalog_error, serialization_failure, txn_error};
 use crate::lease::grantor::{self, ClosedTable};
 use crate::transaction::locks::{table_tag, wait_for_lock};
 
@@ -52,6 +52,12 @@ impl ClosedTables {
 /// Locks and stores the definitions of the tables with [additive](changes) changes, before a commit or a prepare.
 pub async fn store_additive_changes(backend: &mut Backend) -> Result<(), SqlError> {
     let private = backend.state.active_ref().and_then(|active| active.catalog.as_deref());
+    if private.is_some_and(changes::assumes_no_shards)
+        && backend.core.has_remote_tiers()
+        && backend.database.catalog().tables().any(|table| table.is_distributed())
+    {
+        return Err(serialization_failure("schema change conflicts with the creation of the first distributed table"));
+    }
     let Some(tables) = private.map(changes::additive_tables).filter(|own| !own.is_empty()) else { return Ok(()) };
     for table in tables {
         let lock = ObjectLock::object(backend.database.oid, table);

@@ -142,9 +142,19 @@ pub fn try_lock_statement_tables(backend: &mut Backend, prepared: &Prepared) -> 
     let (core, objects) = (backend.core.clone(), backend.database.catalog_spaces.objects);
     let key_tables = prepared.foreign_key_tables(|| backend.catalog()).iter().copied();
     let (placement, old) = (backend.snapshot_placement(), OldSnapshot::of(backend));
+    // A follower's locks never wait. They only detect the changes that are newer than the snapshot.
+    let mut partitions = Vec::new();
+    if core.is_read_only {
+        let catalog = backend.catalog();
+        for table in
+            prepared.tables().iter().filter_map(|used| catalog.table(used.table)).filter(|own| !own.is_distributed())
+        {
+            partitions.extend(catalog.descendants(table).iter().map(|own| (own.oid, TableLockMode::AccessShare)));
+        }
+    }
     let active = backend.state.active().expect("a transaction was begun");
     core.with_shard(|shard| {
-        for (table, mode) in prepared.table_locks().chain(key_tables) {
+        for (table, mode) in prepared.table_locks().chain(key_tables).chain(partitions) {
             let tag = table_tag(objects, table);
             let keeps_snapshot = placement.as_ref().is_some_and(|placement| placement.covers(table))
                 || old.as_ref().is_some_and(|old| old.can_use(table, prepared));
@@ -226,7 +236,11 @@ pub async fn lock_table_explicitly(
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
     let blocks_reads = mode == TableLockMode::AccessExclusive && !backend.is_participant();
-    let listed = blocks_reads.then(|| backend.core.explicit_locks.add((backend.database.oid.0, table.0)));
+    // A read through an ancestor finds the lock when it reaches the partition.
+    let catalog = backend.catalog();
+    let ancestors = catalog.table(table).into_iter().flat_map(|own| catalog.ancestors(own)).map(|own| own.oid);
+    let tables = ancestors.chain([table]).filter(|_| blocks_reads);
+    let listed = Vec::from_iter(tables.map(|own| backend.core.explicit_locks.add((backend.database.oid.0, own.0))));
     lock_table(backend, table, mode, wait, deadline, Backend::restart_statement).await?;
     backend.transaction.explicit_locks.extend(listed);
     Ok(())

@@ -19,6 +19,8 @@ pub mod notify;
 pub(crate) mod old_snapshot;
 #[doc(hidden)]
 pub mod on_reader;
+#[doc(hidden)]
+pub mod partition_locks;
 pub mod savepoint;
 pub mod snapshot;
 pub mod state;

@@ -14,11 +14,14 @@ use cairn_txn::{TableLockMode, Timestamp};
 
 use crate::backend::Backend;
 use crate::plan::prepared::Prepared;
+use crate::transaction::partition_locks::locks_on_access;
 
 /// The snapshot of such a statement, and its newer catalog.
 pub(crate) struct OldSnapshot {
     pub(super) at: Timestamp,
     catalog: Arc<Catalog>,
+    /// Whether the statement checks each local partition when it reaches it.
+    locks_on_access: bool,
 }
 
 impl OldSnapshot {
@@ -27,18 +30,27 @@ impl OldSnapshot {
     pub(crate) fn of(backend: &Backend) -> Option<Self> {
         let own = backend.state.active_ref()?.txn.snapshot();
         let at = backend.statement.frame.inherited_view.and_then(|view| view.fixed_snapshot()).unwrap_or(own);
-        (at < backend.database.last_compatible_change()).then(|| Self { at, catalog: backend.catalog() })
+        (at < backend.database.last_compatible_change()).then(|| Self {
+            at,
+            catalog: backend.catalog(),
+            locks_on_access: locks_on_access(&backend.core, &backend.activity),
+        })
+    }
+
+    /// Returns the partitions that the statement uses under the lock of a table.
+    fn covered_partitions(&self, table: &Table) -> Vec<&Arc<Table>> {
+        if self.locks_on_access && !table.is_distributed() { Vec::new() } else { self.catalog.descendants(table) }
     }
 
     /// Returns the tables with newer indexes, among a table and its partitions.
     fn with_newer_indexes<'a>(&'a self, table: &'a Arc<Table>) -> impl Iterator<Item = &'a Arc<Table>> {
-        let tree = self.catalog.descendants(table).into_iter().chain([table]);
+        let tree = self.covered_partitions(table).into_iter().chain([table]);
         tree.filter(|own| !own.indexes.iter().all(|index| is_visible(index, self.at)))
     }
 
     fn compatible_table(&self, table: Oid) -> Option<&Arc<Table>> {
         compatible_table(&self.catalog, table, self.at)
-            .filter(|table| self.catalog.descendants(table).iter().all(|own| own.rewritten_at <= self.at))
+            .filter(|table| self.covered_partitions(table).iter().all(|own| own.rewritten_at <= self.at))
     }
 
     fn is_bound_for(&self, prepared: &Prepared) -> bool {

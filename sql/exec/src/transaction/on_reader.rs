@@ -117,6 +117,14 @@ pub fn complete_read(backend: &Backend, number: usize) -> bool {
     if let Some(active) = backend.state.active_ref().filter(|active| !active.is_plain_read)
         && let Some(shared) = shared_transaction(&backend.connection)
     {
+        let partitions = &backend.statement.scratch.unlocked_partitions;
+        // DDL may have come and gone before the partitions were listed.
+        if !(partitions.is_empty()
+            || shared.lock_tables(guard, partitions.iter().copied().map(table_lock_key))
+                && valid_guard(&backend.core).is_some())
+        {
+            return false;
+        }
         shared.complete_statement(&active.txn, number, guard);
     }
     true

@@ -51,16 +51,25 @@ const LIMIT_SETTING: &str = "max_prepared_transactions";
 
 /// The prepared transactions of a server, by number. Analytical queries read them from other threads.
 #[derive(Clone, Debug, Default)]
-pub struct PreparedTransactions(Arc<Mutex<BTreeMap<u32, PreparedTransaction>>>);
+pub struct PreparedTransactions {
+    all: Arc<Mutex<BTreeMap<u32, PreparedTransaction>>>,
+    /// The number and the time of each one that was prepared before this core opened.
+    recovered: Arc<[(u32, i64)]>,
+}
 
 impl PreparedTransactions {
     pub(crate) fn new(restored: BTreeMap<u32, PreparedTransaction>) -> Self {
-        Self(Arc::new(Mutex::new(restored)))
+        let recovered = restored.iter().map(|(number, own)| (*number, own.at)).collect();
+        Self { all: Arc::new(Mutex::new(restored)), recovered }
+    }
+
+    pub(crate) fn has_recovered(&self) -> bool {
+        self.recovered.iter().any(|(number, at)| self.table().get(number).is_some_and(|own| own.at == *at))
     }
 
     /// Locks the map of prepared transactions. The guard must not be held across an await.
     pub fn table(&self) -> MutexGuard<'_, BTreeMap<u32, PreparedTransaction>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.all.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the rows of `pg_prepared_xacts`.

@@ -106,6 +106,8 @@ struct Builder<'p> {
     fetched: FxHashMap<RelId, Oid>,
     /// The number of built parts that have side effects or need the session. Rows are not read ahead through them.
     effects: usize,
+    /// The tables whose rows the statement updates or deletes.
+    changed_tables: Vec<Oid>,
     may_nest: bool,
     /// Whether a fallback is being built. It has no fallbacks of its own.
     in_fallback: bool,
@@ -188,6 +190,7 @@ impl<'p> Builder<'p> {
             tables: Vec::new(),
             fetched: FxHashMap::default(),
             effects: 0,
+            changed_tables: Vec::new(),
             may_nest: false,
             in_fallback: false,
             names: Names::default(),

@@ -126,6 +126,7 @@ impl Builder<'_> {
         let node = PartitionAppend::plan(PartitionAppendPlan {
             target,
             table: table.clone(),
+            is_changed: self.changed_tables.contains(&table.oid),
             catalog: catalog.clone(),
             subqueries,
             restrictions: pruning.restrictions,

@@ -50,6 +50,12 @@ impl Builder<'_> {
     pub(super) fn write(&mut self, statement: &Statement, rows: Rows) -> Planned<(Stream, Option<Query>)> {
         let aliases = self.aliases.len();
         let remote = self.remote_target(statement)?;
+        match statement {
+            Statement::Update(update) => self.changed_tables.push(update.table.oid),
+            Statement::Delete(delete) => self.changed_tables.push(delete.table.oid),
+            Statement::Merge(merge) => self.changed_tables.push(merge.table.oid),
+            _ => {}
+        }
         let (draft, checks, returning): (_, &[BoundCheck], &[Target]) = match statement {
             Statement::Insert(insert) => (self.insert(insert, rows)?, &insert.checks, &insert.returning),
             Statement::Update(update) => {

@@ -2,16 +2,19 @@
 //! If the order is that of the range bounds, it starts a partition only when the previous one has ended.
 //!
 //! Each partition's scan enters the read set as that of an ordinary table does. A pruned partition cannot receive a
-//! matching row, and the table lock keeps the set of partitions fixed, so no phantom is missed.
+//! matching row, and [`locks`] covers changes of the set of partitions, so no phantom is missed.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
 
 use cairn_sql_catalog::Catalog;
+use cairn_sql_catalog::changes::{has_exclusive_change, is_visible, without_later_partitions};
+use cairn_sql_catalog::partition::locks::{self, Reached};
 use cairn_sql_catalog::partition::{ColumnMap, Restriction, Strategy};
 use cairn_sql_catalog::schema::{Oid, Table};
 use cairn_sql_types::compare::compare_ordered;
 use cairn_sql_types::{Datum, SqlError};
+use cairn_txn::TableLockMode;
 use rustc_hash::FxHashMap;
 
 use super::evaluator::{Evaluator, Expressions};
@@ -22,7 +25,7 @@ use super::{Context, Node, Operator};
 use crate::api::Stop;
 use crate::build::BranchTemplate;
 use crate::eval::Source;
-use crate::partition::{PerPartition, append_partition};
+use crate::partition::{PerPartition, append_partition, lock_new_followers, lock_reached, locks_partitions};
 
 /// The units of work of starting a partition's scan. They do not count towards escalation, because the analytics
 /// executor spends more on each partition.
@@ -32,6 +35,8 @@ const BRANCH_UNITS: u64 = 8;
 pub(crate) struct PartitionAppendPlan {
     pub(crate) target: Arc<ScanTarget>,
     pub(crate) table: Arc<Table>,
+    /// Whether the statement updates or deletes rows of the table.
+    pub(crate) is_changed: bool,
     /// The catalog that the statement was planned with.
     pub(crate) catalog: Catalog,
     /// The subqueries of the conditions, and the register for their values.
@@ -45,6 +50,76 @@ pub(crate) struct PartitionAppendPlan {
 }
 
 impl PartitionAppendPlan {
+    /// Returns whether the scan locks its partitions, and so finds them in the current catalog.
+    fn takes_locks(&self, cx: &Context<'_, '_>) -> bool {
+        locks_partitions(cx.exec, &self.table)
+            && locks::tag(cx.exec.catalog, self.table.oid).held_mode(cx.exec.shard, cx.exec.txn.id()).is_some()
+    }
+
+    fn lock_mode(&self) -> TableLockMode {
+        match self.target.usage.get() {
+            _ if self.is_changed => TableLockMode::RowExclusive,
+            Some(RowUsage { read: None, .. }) => TableLockMode::RowShare,
+            _ => TableLockMode::AccessShare,
+        }
+    }
+
+    /// Prunes and locks the partitions. Returns them in reverse order.
+    fn open_partitions(&self, operands: &[Datum], cx: &mut Context<'_, '_>) -> Result<Vec<Arc<Table>>, Stop> {
+        if !locks_partitions(cx.exec, &self.table) {
+            return Ok(self
+                .catalog
+                .prune(&self.table, &self.restrictions, operands)?
+                .into_iter()
+                .rev()
+                .cloned()
+                .collect());
+        }
+        let (takes_locks, fixed) = (self.takes_locks(cx), cx.state.view.fixed_snapshot());
+        let catalog = if takes_locks { cx.exec.catalog } else { &self.catalog };
+        loop {
+            let at = cx.exec.txn.snapshot();
+            let earlier = without_later_partitions(catalog, fixed.unwrap_or(at));
+            let reached = Reached::of(earlier.as_ref().unwrap_or(catalog), &self.table, &self.restrictions, operands)?;
+            for partition in reached.tables() {
+                if !takes_locks {
+                    cx.exec.scratch.unlocked_partitions.insert(partition.oid);
+                    continue;
+                }
+                if fixed.is_some_and(|at| has_exclusive_change(catalog, partition.oid, at)) && can_restart(cx) {
+                    cx.exec.txn.mark_stale();
+                    return Err(Stop::Restart);
+                }
+                lock_reached(cx.exec, partition, self.lock_mode(), fixed)?;
+                if self.is_changed {
+                    lock_new_followers(cx.exec, (&self.catalog, &*self.table), partition)?;
+                }
+            }
+            // A newer snapshot may see more partitions.
+            if at == cx.exec.txn.snapshot() {
+                reached.record_read((&*cx.exec.shard, &*cx.exec.txn), catalog, &self.table, &self.restrictions)?;
+                return Ok(reached.leaves.into_iter().rev().cloned().collect());
+            }
+        }
+    }
+
+    /// Returns the plan for a partition. It uses no index that is newer than the snapshot.
+    fn branch(&self, partition: &Arc<Table>, cx: &Context<'_, '_>) -> Result<Arc<Branch>, SqlError> {
+        let catalog = if self.takes_locks(cx) { cx.exec.catalog } else { &self.catalog };
+        let build = |partition: &Arc<Table>| -> Result<Branch, SqlError> {
+            let (map, usage) =
+                (ColumnMap::new(&self.table, partition), self.target.usage.get_or_init(RowUsage::default));
+            Ok(Branch { node: self.template.build(&map, usage, catalog)?, map })
+        };
+        let at = cx.state.view.fixed_snapshot().unwrap_or(cx.exec.txn.snapshot());
+        if partition.indexes.iter().all(|index| is_visible(index, at)) {
+            return self.branches.get(catalog, partition.oid, || build(partition));
+        }
+        let mut older = Table::clone(partition);
+        older.indexes.retain(|index| is_visible(index, at));
+        build(&Arc::new(older)).map(Arc::new)
+    }
+
     /// Returns whether the bound of this partition places its rows before or after those of all other such partitions.
     fn is_ordered_by_bound(&self, partition: &Table) -> bool {
         let (Some(key), Some(link), [first, rest @ ..]) =
@@ -58,6 +133,11 @@ impl PartitionAppendPlan {
             && link.parent == self.table.oid
             && !link.bound.is_default()
     }
+}
+
+/// Returns whether a restart can give the scan a newer snapshot.
+fn can_restart(cx: &Context<'_, '_>) -> bool {
+    cx.exec.scratch.cursor.is_none() && cx.exec.scratch.view.is_none()
 }
 
 /// The plan of one partition's scan.
@@ -99,6 +179,8 @@ pub(crate) struct PartitionAppend {
 enum Phase {
     Subqueries,
     Pruning,
+    /// The scan has waited for a partition. The statement restarts, to see what the holder of the lock has committed.
+    Blocked,
     Appending,
     Merging,
 }
@@ -127,7 +209,11 @@ impl PartitionAppend {
             self.phase = Phase::Pruning;
         }
         let operands = std::mem::take(self.operands.values(cx)?);
-        self.waiting.extend(plan.catalog.prune(&plan.table, &plan.restrictions, &operands)?.into_iter().rev().cloned());
+        let opened = plan.open_partitions(&operands, cx);
+        if matches!(opened, Err(Stop::Wait(_))) && can_restart(cx) {
+            self.phase = Phase::Blocked;
+        }
+        self.waiting = opened?;
         self.successors.extend(self.waiting.extract_if(.., |partition| plan.is_ordered_by_bound(partition)));
         if plan.order.first().is_some_and(|key| key.order.descending) {
             self.successors.reverse();
@@ -137,16 +223,12 @@ impl PartitionAppend {
         Ok(())
     }
 
-    fn start(&mut self, partition: &Arc<Table>) -> Result<Running, SqlError> {
+    fn start(&mut self, partition: &Arc<Table>, cx: &Context<'_, '_>) -> Result<Running, SqlError> {
         let plan = &*self.plan;
         let mut running = match self.idle.remove(&partition.oid) {
             Some(running) => running,
             None => {
-                let branch = plan.branches.get(partition.oid, || {
-                    let (map, usage) =
-                        (ColumnMap::new(&plan.table, partition), plan.target.usage.get_or_init(RowUsage::default));
-                    Ok(Branch { node: plan.template.build(&map, usage, &plan.catalog)?, map })
-                })?;
+                let branch = plan.branch(partition, cx)?;
                 Running {
                     operator: branch.node.start(),
                     branch,
@@ -213,8 +295,10 @@ impl Running {
 
 impl Operator for PartitionAppend {
     fn next(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
-        if matches!(self.phase, Phase::Subqueries | Phase::Pruning) {
-            self.prune(cx)?;
+        match self.phase {
+            Phase::Subqueries | Phase::Pruning => self.prune(cx)?,
+            Phase::Blocked => return Err(Stop::Restart),
+            Phase::Appending | Phase::Merging => {}
         }
         loop {
             if let Some(running) = &mut self.current {
@@ -239,7 +323,7 @@ impl Operator for PartitionAppend {
             }
             cx.work.count(BRANCH_UNITS)?;
             cx.work.allow(2 * BRANCH_UNITS);
-            self.current = self.waiting.pop().map(|partition| self.start(&partition)).transpose()?;
+            self.current = self.waiting.pop().map(|partition| self.start(&partition, cx)).transpose()?;
         }
         let Some(running) = &self.current else { return Ok(false) };
         cx.register(self.plan.target.output).set_stored(&running.key, &running.row);

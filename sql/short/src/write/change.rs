@@ -164,7 +164,8 @@ impl RowWriter {
         if change.origin != Origin::Action {
             let row = if change.values.is_some() { &buffers.new } else { &buffers.old };
             cx.state.registers[self.plan.target].set_stored(&buffers.key, row);
-            if cx.plan.may_nest {
+            // A partition may have received a trigger since the statement was planned.
+            if cx.plan.may_nest || self.plan.schema.tables[change.table].fires_triggers {
                 cx.state.changed.insert((shape.table.space, std::mem::take(&mut change.key)));
             }
         }

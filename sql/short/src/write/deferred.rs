@@ -161,7 +161,7 @@ fn check_parent(
     }
     let mut wanted = Vec::new();
     let possible = reference.encode(&shape.table, &source, writer.context, &mut wanted)?;
-    if possible && writer.parent_exists(&reference.parent, reference.which, &wanted, buffers)? {
+    if possible && writer.parent_exists(0, reference, (&wanted, &values), buffers)? {
         return Ok(());
     }
     Err(writer.no_parent(0, parent, &values).into())

@@ -8,16 +8,20 @@
 //! Both sides lock the parent's key, so the check holds at every isolation level, and a child does not block updates of
 //! its parent that leave the key unchanged.
 //!
+//! The first check also locks the referenced table, which may have been rewritten since the statement was planned.
+//!
 //! A deferred foreign key is only recorded as pending; see [`super::deferred`].
 
 use std::ops::Bound;
+use std::sync::Arc;
 
 use cairn_base::SpaceId;
 use cairn_base::key::{KeyWriter, prefix_end};
+use cairn_sql_catalog::partition::locks;
 use cairn_sql_catalog::schema::{Deferral, ForeignAction, ForeignKey, Oid};
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError};
-use cairn_txn::{Direction, KeyRange, LockMode};
+use cairn_txn::{Direction, KeyRange, Lock, LockMode, TableLockMode, Wait};
 
 use super::messages;
 use super::remote::keys::delegated_name;
@@ -27,8 +31,9 @@ use crate::api::Stop;
 use crate::deferral::{Due, DueReason};
 use crate::eval::Source;
 use crate::foreign_key::{cast_exactly, is_identical};
-use crate::partition::key_space;
-use crate::plan::ChildKey;
+use crate::partition::{key_space, routed_key_space};
+use crate::plan::references::ParentKey;
+use crate::plan::{ChildKey, PlanOptions, Planner};
 use crate::scratch::WriteBuffers;
 use crate::shape::{IndexRef, TableShape};
 
@@ -37,7 +42,7 @@ pub(crate) enum Event {
     /// A written row references this parent key.
     Parent { table: usize, parent: usize, key: Vec<u8>, values: Vec<Datum> },
     /// A row that references this parent key has a new primary key. It must not pass a concurrent search for children.
-    MovedChild { space: SpaceId, key: Vec<u8> },
+    MovedChild { table: usize, parent: usize, key: Vec<u8>, values: Vec<Datum> },
     /// A referenced key was deleted or changed.
     Child(RemovedKey),
     /// These values were added to a deferrable unique or exclusion constraint.
@@ -82,11 +87,8 @@ impl Writer<'_> {
                 && same(self.shape(table), &key.columns, &old, &values)
             {
                 let mut key = Vec::new();
-                if has_moved
-                    && reference.encode(&self.shape(table).table, row, self.context, &mut key)?
-                    && let Some(space) = key_space(self.catalog, (&reference.parent, reference.which), &key)?
-                {
-                    self.events.push(Event::MovedChild { space, key });
+                if has_moved && reference.encode(&self.shape(table).table, row, self.context, &mut key)? {
+                    self.events.push(Event::MovedChild { table, parent, key, values });
                 }
                 continue;
             }
@@ -200,7 +202,7 @@ impl Writer<'_> {
         match event {
             Event::Parent { table, parent, key, values } => {
                 let reference = &self.schema.tables[*table].parents[*parent];
-                match self.parent_exists(&reference.parent, reference.which, key, buffers)? {
+                match self.parent_exists(*table, reference, (key, values), buffers)? {
                     true => Ok(()),
                     false if self.may_get_parent_later(*table, reference.parent.table.oid, buffers) => {
                         self.defer_check(*table, reference.key.oid, Deferral::Never, DueReason::Refers);
@@ -209,7 +211,10 @@ impl Writer<'_> {
                     false => Err(self.no_parent(*table, *parent, values).into()),
                 }
             }
-            Event::MovedChild { space, key } => self.lock_check(*space, key, LockMode::KeyShare),
+            Event::MovedChild { table, parent, key, values } => {
+                let reference = &self.schema.tables[*table].parents[*parent];
+                self.parent_exists(*table, reference, (key, values), buffers).map(drop)
+            }
             Event::Deferrable { table, index, values } => self.check_deferrable_key(*table, *index, values, buffers),
             Event::Placeholder => Ok(()),
             Event::Child(_) | Event::Triggers(_) => Err(SqlError::internal("queued event is not a check").into()),
@@ -223,14 +228,59 @@ impl Writer<'_> {
         buffers.batched_table.upgrade().is_some_and(|batched| is_within(*batched)) && is_within(parent)
     }
 
+    fn lock_referenced_table(&mut self, table: Oid) -> Result<(), Stop> {
+        match locks::tag(self.catalog, table).lock_at_snapshot(
+            self.shard,
+            self.txn,
+            TableLockMode::RowShare,
+            Wait::Wait,
+        )? {
+            Lock::Queued(ticket) => Err(Stop::Wait(ticket)),
+            Lock::Granted | Lock::Skipped => Ok(()),
+        }
+    }
+
+    /// Returns whether the plan of a check still finds the keys of the referenced table.
+    fn is_current(&self, ParentKey { parent, which, .. }: &ParentKey) -> bool {
+        let (planned, space) = (&parent.table, parent.space(*which));
+        let Some(now) = self.catalog.table(planned.oid).filter(|now| !Arc::ptr_eq(now, planned)) else { return true };
+        // COPY uses new spaces before the catalog has them. Routing finds columns by name.
+        self.txn.created(space)
+            || now.spaces().any(|own| own == space)
+                && now.columns.iter().zip(&planned.columns).all(|(now, old)| now.name == old.name)
+    }
+
+    /// Locks the key that a row of `child` references, and returns whether it exists. `key` encodes `values`.
     pub(super) fn parent_exists(
         &mut self,
-        parent: &TableShape,
-        which: IndexRef,
-        key: &[u8],
+        child: usize,
+        reference: &ParentKey,
+        (key, values): (&[u8], &[Datum]),
         buffers: &mut WriteBuffers,
     ) -> Result<bool, Stop> {
-        let Some(space) = key_space(self.catalog, (parent, which), key)? else { return Ok(false) };
+        let (parent, which) = (&*reference.parent, reference.which);
+        let takes_locks = self.locks_on_access && !parent.table.is_distributed();
+        if takes_locks {
+            self.lock_referenced_table(parent.table.oid)?;
+            if !self.is_current(reference) {
+                let planned = Planner::new(self.catalog, PlanOptions::default()).parent(&reference.key);
+                let (current, table) =
+                    (planned.map_err(|reason| SqlError::unsupported(reason.0))?, &self.shape(child).table);
+                let (mut row, mut key) = (vec![Datum::Null; table.columns.len()], Vec::new());
+                current.key.columns.iter().zip(values).for_each(|(at, value)| row[*at] = value.clone());
+                return Ok(current.encode(table, &Source::Values(&row), self.context, &mut key)?
+                    && self.parent_exists(child, &current, (&key, values), buffers)?);
+            }
+        }
+        let mut path = Vec::new();
+        let space = match parent.table.is_partitioned() {
+            true => routed_key_space(self.catalog, (parent, which), key, &mut path)?,
+            false => Some(parent.space(which)),
+        };
+        if takes_locks {
+            path.into_iter().try_for_each(|partition| self.lock_referenced_table(partition))?;
+        }
+        let Some(space) = space else { return Ok(false) };
         self.lock_check(space, key, LockMode::KeyShare)?;
         buffers.found.clear();
         Ok(self.shard.get_locked(self.txn, space, key, &mut buffers.found)?)

@@ -17,7 +17,7 @@ use cairn_sql_catalog::trigger::Event;
 use cairn_sql_types::error_cause::ViolationKind;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState};
-use cairn_txn::LockMode;
+use cairn_txn::{Conflict as TxnConflict, LockMode, TableLockMode, TxnError};
 
 use super::change::{Change, Origin};
 use super::messages::{self, ErrorContext};
@@ -25,12 +25,15 @@ use super::operator::{Action, Conflict, ConflictUpdate, WritePlan};
 use super::remote::{self, RemoteRow, RemoteTarget};
 use super::row_writer::RowWriter;
 use super::triggers::{Timing, capture_rows, live_part};
-use crate::api::Stop;
+use crate::api::{ExecContext, Stop, sql_error};
 use crate::build::arbiters;
 use crate::eval::Source;
 use crate::exec::Context;
 use crate::exec::register::RegisterId;
-use crate::partition::{KeyReader, PerPartition, append_partition, attached_index, locate};
+use crate::partition::{
+    KeyReader, PerPartition, append_partition, attached_index, locate, lock_new_followers, lock_reached,
+    locks_partitions,
+};
 use crate::plan::references::compile_checks;
 use crate::plan::{NotShort, PlanOptions, Planner, lock_for};
 use crate::text::shortened;
@@ -71,35 +74,47 @@ impl RoutingPlan {
         Self { catalog, options: planner.options, checks, arbiter, register, keys, partitions }
     }
 
-    /// Returns the leaf partition that accepts a row of `root`.
+    /// Returns the catalog in which an execution finds the partitions of `root`.
+    fn catalog_for<'a, 'e: 'a>(&'a self, root: &Table, exec: &ExecContext<'e>) -> &'a Catalog {
+        if locks_partitions(exec, root) { exec.catalog } else { &self.catalog }
+    }
+
+    /// Returns the leaf partition that accepts a row of `root`. `path` receives the partitioned tables between them.
     fn route<'a>(
-        &'a self,
-        root: &'a Arc<Table>,
+        &self,
+        (catalog, root): (&'a Catalog, &'a Arc<Table>),
         row: &[Datum],
         context: &EvalContext<'_>,
+        path: &mut Vec<&'a Arc<Table>>,
     ) -> Result<&'a Arc<Table>, SqlError> {
         // An inheritance parent stores its new rows itself.
-        let mut level = self.catalog.table(root.oid).filter(|_| !root.is_partitioned()).unwrap_or(root);
+        let mut level = catalog.table(root.oid).filter(|_| !root.is_partitioned()).unwrap_or(root);
         while let Some(key) = level.partition_key() {
-            let reader = self.keys.get(level.oid, || KeyReader::new(level, root, &self.catalog))?;
+            let reader = self.keys.get(catalog, level.oid, || KeyReader::new(level, root, catalog))?;
             let values = reader.values(&Source::Values(row), context)?;
-            let Some(partition) = self.catalog.partition_for(level, &values)? else {
+            let Some(partition) = catalog.partition_for(level, &values)? else {
                 let texts = key.types(level).zip(&values).map(|(ty, own)| shortened(own, ty, context));
                 let shown = key.columns.iter().zip(texts).map(|(part, text)| messages::key_value(level, part, text));
                 let message = format!("no partition of relation \"{}\" found for row", level.name);
                 let error = SqlError::new(SqlState::CHECK_VIOLATION, message)
                     .with_violation(ViolationKind::PartitionKey, shown.collect());
-                return Err(messages::with_table(ErrorContext { catalog: &self.catalog, context }, error, level, None));
+                return Err(messages::with_table(ErrorContext { catalog, context }, error, level, None));
             };
+            path.extend(partition.is_partitioned().then_some(partition));
             level = partition;
         }
         Ok(level)
     }
 
     /// Derives the plan for one partition from that of the parent.
-    fn plan_partition(&self, parent: &WritePlan, table: &Arc<Table>) -> Result<PartitionWrite, SqlError> {
+    fn plan_partition(
+        &self,
+        catalog: &Catalog,
+        parent: &WritePlan,
+        table: &Arc<Table>,
+    ) -> Result<PartitionWrite, SqlError> {
         let refused = |reason: NotShort| SqlError::unsupported(reason.0);
-        let (planner, root) = (Planner::new(&self.catalog, self.options), &parent.schema.tables[0].shape.table);
+        let (planner, root) = (Planner::new(catalog, self.options), &parent.schema.tables[0].shape.table);
         let (map, shape) = (ColumnMap::new(root, table), planner.shape(table));
         let removes = parent.actions.iter().any(|action| action.event != Event::Insert);
         let schema = planner.write_schema(table, removes).map_err(refused)?;
@@ -123,7 +138,7 @@ impl RoutingPlan {
             let lock = if action.event == Event::Update { lock_for(&shape, &columns) } else { LockMode::Update };
             Action { columns, values: action.values.clone(), lock, ..*action }
         };
-        let arbiter = self.arbiter.map(|index| attached_index(&self.catalog, table, index)).transpose()?;
+        let arbiter = self.arbiter.map(|index| attached_index(catalog, table, index)).transpose()?;
         let conflict = parent.conflict.as_ref().map(|conflict| {
             let (arbiters, exclusions) = arbiters(&shape, arbiter);
             let update = conflict.update.as_ref().map(|own| ConflictUpdate { filter: own.filter.clone(), ..*own });
@@ -164,6 +179,8 @@ pub(super) struct Router {
     routing: Arc<RoutingPlan>,
     /// The partition whose writer is in use. Without one, it is the parent's.
     current: Option<Arc<PartitionWrite>>,
+    /// The partitions that this execution has locked, with the plans of their writers.
+    opened: BTreeMap<Oid, Arc<PartitionWrite>>,
     /// The writers that are not in use.
     parked: BTreeMap<Oid, Box<RowWriter>>,
     /// Whether the current change is known to stay in its partition, or has become a deletion.
@@ -181,6 +198,7 @@ impl Router {
             parent,
             routing,
             current: None,
+            opened: BTreeMap::new(),
             parked,
             is_placed: false,
             moved_from: None,
@@ -196,16 +214,35 @@ impl Router {
         self.current.clone().ok_or_else(|| SqlError::internal("row has not been routed"))
     }
 
+    /// Locks a partition and returns the plan of its write.
+    fn open(&mut self, table: &Arc<Table>, exec: &mut ExecContext<'_>) -> Result<Arc<PartitionWrite>, Stop> {
+        if let Some(opened) = self.opened.get(&table.oid) {
+            return Ok(opened.clone());
+        }
+        let (routing, root) = (&*self.routing, &**self.root());
+        if locks_partitions(exec, root) {
+            lock_reached(exec, table, TableLockMode::RowExclusive, None)?;
+            if self.parent.actions.iter().any(|action| action.event != Event::Insert) {
+                lock_new_followers(exec, (&routing.catalog, root), table)?;
+            }
+        }
+        let catalog = routing.catalog_for(root, exec);
+        let plan =
+            routing.partitions.get(catalog, table.oid, || routing.plan_partition(catalog, &self.parent, table))?;
+        self.opened.insert(table.oid, plan.clone());
+        Ok(plan)
+    }
+
     /// Replaces `writer` with that of a partition.
     fn switch(
         &mut self,
         table: &Arc<Table>,
         writer: &mut Box<RowWriter>,
         cx: &mut Context<'_, '_>,
-    ) -> Result<Arc<PartitionWrite>, SqlError> {
+    ) -> Result<Arc<PartitionWrite>, Stop> {
         let active = self.current.as_ref().map_or(PARENT_WRITER, |own| own.map.partition.oid);
         if active != table.oid {
-            let next = self.routing.partitions.get(table.oid, || self.routing.plan_partition(&self.parent, table))?;
+            let next = self.open(table, cx.exec)?;
             let mut own = self.parked.remove(&table.oid).unwrap_or_else(|| Box::new(RowWriter::new(next.plan.clone())));
             // The parent's policies apply, whichever partition is written.
             own.policies = writer.policies.take();
@@ -217,7 +254,7 @@ impl Router {
             }
             self.current = Some(next);
         }
-        self.partition()
+        Ok(self.partition()?)
     }
 
     /// Routes a new row of the parent, and returns it in the columns of its partition.
@@ -228,7 +265,12 @@ impl Router {
         cx: &mut Context<'_, '_>,
     ) -> Result<Vec<Datum>, Stop> {
         writer.test_conditions(cx)?;
-        let table = self.routing.route(self.root(), row, cx.exec.eval)?.clone();
+        let (root, mut path) = (self.root(), Vec::new());
+        let routed = self.routing.route((self.routing.catalog_for(root, cx.exec), root), row, cx.exec.eval, &mut path);
+        if locks_partitions(cx.exec, root) {
+            path.iter().try_for_each(|level| lock_reached(cx.exec, level, TableLockMode::RowExclusive, None))?;
+        }
+        let table = routed?.clone();
         Ok(self.switch(&table, writer, cx)?.map.to_partition(std::mem::take(row)))
     }
 
@@ -239,9 +281,13 @@ impl Router {
         writer: &mut Box<RowWriter>,
         cx: &mut Context<'_, '_>,
     ) -> Result<(), SqlError> {
-        let (table, key) = locate(&self.routing.catalog, &change.key)?;
+        let (table, key) = locate(self.routing.catalog_for(self.root(), cx.exec), &change.key)?;
         let (table, length) = (table.clone(), key.len());
-        let own = self.switch(&table, writer, cx)?;
+        // The scan that found the row has taken the locks, and this step could not be resumed after a wait.
+        let own = self.switch(&table, writer, cx).map_err(|stop| match stop {
+            Stop::Error(error) => error,
+            _ => sql_error(&TxnError::Serialization(TxnConflict::ConcurrentUpdate)),
+        })?;
         change.key.truncate(length);
         match &mut change.remote {
             Some(old) if change.origin == Origin::Conflict => {
@@ -272,7 +318,7 @@ impl Router {
         let (table, timing) = (&own.map.partition, Timing::before_row(Event::Insert, &[]));
         let mut inherited = table.triggers.iter().filter(|trigger| table.parent_object(trigger.oid()).is_some());
         if !inherited.any(|trigger| timing.matches(table, trigger, cx.exec.replica))
-            || constraint.holds(&Source::Values(row), &self.routing.catalog, cx.exec.eval)?
+            || constraint.holds(&Source::Values(row), self.routing.catalog_for(self.root(), cx.exec), cx.exec.eval)?
         {
             return Ok(());
         }
@@ -420,5 +466,5 @@ pub(super) fn leaving_row(
 pub(super) fn find_partition(root: &Arc<Table>, row: &[Datum], cx: &Context<'_, '_>) -> Result<Arc<Table>, SqlError> {
     let plan =
         RoutingPlan::new(&Planner::new(cx.exec.catalog, PlanOptions::default()), (RelId(0), Vec::new()), None, 0);
-    plan.route(root, row, cx.exec.eval).cloned()
+    plan.route((cx.exec.catalog, root), row, cx.exec.eval, &mut Vec::new()).cloned()
 }

@@ -33,6 +33,8 @@ pub(crate) struct Writer<'a> {
     pub(crate) schema: &'a WriteSchema,
     /// Whether foreign keys are skipped because `session_replication_role` is `replica`.
     pub(crate) replica: bool,
+    /// See [`crate::Scratch::locks_on_access`].
+    pub(crate) locks_on_access: bool,
     /// On a participant: the foreign keys that are left to the coordinator.
     pub(crate) delegated_keys: Option<&'a str>,
     /// The transaction's state of deferrable constraints.
@@ -54,6 +56,7 @@ impl<'a> Writer<'a> {
             row_ids: context.row_ids,
             schema,
             replica: context.replica,
+            locks_on_access: context.scratch.locks_on_access,
             delegated_keys: context.scratch.delegated_keys.as_deref(),
             deferrals: context.deferrals,
             events: Blocks::default(),

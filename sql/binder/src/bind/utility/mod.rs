@@ -5,7 +5,6 @@ mod copy;
 use std::sync::Arc;
 
 use cairn_sql_catalog::schema::{Oid, Relation, Table};
-use cairn_sql_parser::utility::TableLock;
 use cairn_sql_types::{SqlError, SqlState};
 
 use self::copy::bind_copy;
@@ -88,7 +87,7 @@ pub(super) fn bind_utility(binder: &mut Binder<'_>, syntax: &UtilitySyntax) -> R
         }
         UtilitySyntax::LockTable { tables, mode, nowait, .. } => {
             binder.flags.locking = true;
-            Utility::LockTable { tables: tables_to_lock(binder, tables, *mode)?, mode: *mode, nowait: *nowait }
+            Utility::LockTable { tables: tables_to_lock(binder, tables)?, mode: *mode, nowait: *nowait }
         }
         UtilitySyntax::CheckTable { table, repair } => {
             let table = resolve_table(binder, table)?;
@@ -133,8 +132,8 @@ fn bind_explained(binder: &mut Binder<'_>, statement: &ast::Statement) -> Result
     Err(error_at(SqlState::SYNTAX_ERROR, "EXPLAIN accepts only a query or a data-modifying statement", 0))
 }
 
-/// Returns the tables of LOCK TABLE: those named, and those that the named views read.
-fn tables_to_lock(binder: &mut Binder<'_>, names: &[ObjectName], mode: TableLock) -> Result<Vec<Arc<Table>>, SqlError> {
+/// Returns the relations of LOCK TABLE: those named, and those that the named views read. Views are described as tables.
+fn tables_to_lock(binder: &mut Binder<'_>, names: &[ObjectName]) -> Result<Vec<Arc<Table>>, SqlError> {
     let mut tables = Vec::new();
     for name in names {
         let relation = resolve_relation(binder, name).map_err(cairn_sql_parser::position::strip)?.clone();
@@ -143,9 +142,6 @@ fn tables_to_lock(binder: &mut Binder<'_>, names: &[ObjectName], mode: TableLock
                 let mut named = Vec::new();
                 collect_base_tables(binder, &relation, &mut Vec::new(), &mut named);
                 for table in named {
-                    // A statement that reaches a partition through an ancestor locks only that ancestor.
-                    let above: Vec<_> =
-                        binder.catalog.ancestors(&table).filter(|_| mode == TableLock::Exclusive).collect();
                     let below = if name.only {
                         Vec::new()
                     } else {
@@ -155,7 +151,7 @@ fn tables_to_lock(binder: &mut Binder<'_>, names: &[ObjectName], mode: TableLock
                         ]
                         .concat()
                     };
-                    tables.extend(above.into_iter().rev().chain([&table]).chain(below).cloned());
+                    tables.extend(std::iter::once(&table).chain(below).cloned());
                 }
             }
             Relation::System(relation) => return Err(system_catalog_denied(relation.name)),
@@ -174,6 +170,7 @@ fn collect_base_tables(binder: &Binder<'_>, relation: &Relation, seen: &mut Vec<
     match relation {
         Relation::Table(table) => tables.push(table.clone()),
         Relation::View(view) => {
+            tables.push(view.as_table());
             for read in view.source.iter().flat_map(|source| source.reads.iter()) {
                 if let Some(relation) = binder.catalog.relation_by_oid(read.oid) {
                     collect_base_tables(binder, relation, seen, tables);

@@ -1,0 +1,129 @@
+//! The session's side of [partition locks](locks).
+//!
+//! The short executor locks a partition when it reaches it. A query on the analytics pool cannot, and a cursor cannot
+//! restart, so the session prunes and locks their partitions beforehand.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use cairn_sql_binder::Binder;
+use cairn_sql_binder::tree::{Expr, Query, Statement};
+use cairn_sql_catalog::Catalog;
+use cairn_sql_catalog::changes::without_later_partitions;
+use cairn_sql_catalog::partition::locks::{self, Reached};
+use cairn_sql_catalog::schema::Table;
+use cairn_sql_short::eval_constant;
+use cairn_sql_types::kernel::Volatility;
+use cairn_sql_types::{Datum, SqlError};
+use cairn_txn::{Isolation, Lock, ReadView, Shard, TableLockMode};
+
+use crate::backend::Backend;
+use crate::core::Core;
+use crate::core::activity::SessionActivity;
+use crate::failure::txn_error;
+use crate::lease::followers_check_partitions;
+use crate::plan::prepared::Prepared;
+use crate::transaction::locks::wait_for_lock;
+
+/// Returns whether the session's statements lock the local partitions and referenced tables that they reach.
+#[inline]
+pub(crate) fn locks_on_access(core: &Core, session: &SessionActivity) -> bool {
+    !(session.participant.get() || core.is_coordinator() || core.is_read_only && !core.is_reader())
+}
+
+/// Returns whether DDL can rely on those locks, and spare ancestors and referencing tables. A recovered prepared
+/// transaction may come from a release that did not take them.
+pub fn has_narrow_locks(core: &Core, session: &SessionActivity) -> bool {
+    locks_on_access(core, session)
+        && !core.has_remote_tiers()
+        && !core.prepared.has_recovered()
+        && followers_check_partitions(core)
+}
+
+/// Returns tables in lock order, each after its ancestors.
+pub fn with_ancestors(catalog: &Catalog, tables: &[Arc<Table>]) -> Vec<Arc<Table>> {
+    let paths = tables.iter().map(|table| Vec::from_iter(std::iter::once(table).chain(catalog.ancestors(table))));
+    paths.flat_map(|path| path.into_iter().rev().cloned()).collect()
+}
+
+fn is_constant(value: &Expr) -> bool {
+    !value.any(|part| match part {
+        Expr::Column(..) | Expr::Element(_) | Expr::Operand(_) | Expr::SubColumn(..) => true,
+        Expr::Call { function, .. } if function.volatility == Volatility::Volatile => true,
+        _ => part.is_subquery() || part.needs_query(),
+    })
+}
+
+/// Locks the partitions that a query of a statement may read through `view`. Returns whether it has waited.
+pub(crate) async fn lock_query_partitions(
+    backend: &mut Backend,
+    (query, prepared): (&Query, &Prepared),
+    params: &[Datum],
+    view: Option<ReadView>,
+    deadline: Option<Instant>,
+) -> Result<bool, SqlError> {
+    let (catalog, is_local_tree) =
+        (backend.catalog(), |table: &Arc<Table>| table.is_partitioned() && !table.is_distributed());
+    if !prepared.tables().iter().filter_map(|used| catalog.table(used.table)).any(is_local_tree)
+        || !locks_on_access(&backend.core, &backend.activity)
+        || backend.core.is_reader()
+        || backend.is_in_past()
+    {
+        return Ok(false);
+    }
+    let (settings, mut scans) = (backend.bind_settings(), Vec::new());
+    let references = Statement::Query(Box::new(query.clone())).table_references();
+    for own in references.iter().filter(|own| is_local_tree(&own.table)) {
+        scans.push(backend.with_eval_context(|context| {
+            let conditions = Vec::from_iter(&own.conditions);
+            let pruning = Binder::new(&catalog, &settings, context, Vec::new()).pruning(
+                (&own.table, own.rel),
+                &conditions,
+                &is_constant,
+            );
+            let operands = pruning.operands.iter().map(|value| eval_constant(value, value.ty(), params, context));
+            // An operand that fails raises its error only if a row needs it.
+            Ok(match operands.collect::<Result<Vec<_>, _>>() {
+                Ok(operands) => (&own.table, pruning.restrictions, operands),
+                Err(_) => (&own.table, Vec::new(), Vec::new()),
+            })
+        })?);
+    }
+    let fixed = view.or(backend.statement.scratch.view).and_then(ReadView::fixed_snapshot);
+    let mut has_waited = false;
+    // A query that begins its statement takes its snapshot after its locks, as if it had named the partitions.
+    let is_first =
+        view.or(backend.statement.scratch.view).is_none() && !(prepared.is_fragment || prepared.may_have_stages());
+    let renews_snapshot = is_first
+        && !(backend.core.has_remote_tiers() || backend.settings.decoded().holds_snapshot)
+        && backend.with_txn(|_, txn| txn.isolation() == Isolation::ReadCommitted && !txn.holds_snapshot());
+    'again: loop {
+        if renews_snapshot {
+            backend.with_txn(Shard::see_newest);
+        }
+        let (catalog, at) = (backend.catalog(), backend.with_txn(|_, txn| txn.snapshot()));
+        let (earlier, mut all) = (without_later_partitions(&catalog, fixed.unwrap_or(at)), Vec::new());
+        for (table, restrictions, operands) in &scans {
+            all.push(Reached::of(earlier.as_ref().unwrap_or(&catalog), table, restrictions, operands)?);
+        }
+        for partition in Vec::from_iter(all.iter().flat_map(Reached::tables)) {
+            let lock = backend.with_txn(|shard, txn| {
+                locks::lock((shard, txn), &catalog, partition, TableLockMode::AccessShare, fixed)
+            });
+            if let Lock::Queued(ticket) = lock.map_err(txn_error)? {
+                wait_for_lock(backend, ticket, deadline).await?;
+                has_waited = true;
+                continue 'again;
+            }
+        }
+        // A newer snapshot may see more partitions.
+        if at == backend.with_txn(|_, txn| txn.snapshot()) {
+            for (reached, (table, restrictions, _)) in all.iter().zip(&scans) {
+                backend
+                    .with_txn(|shard, txn| reached.record_read((&*shard, &*txn), &catalog, table, restrictions))
+                    .map_err(txn_error)?;
+            }
+            return Ok(has_waited);
+        }
+    }
+}

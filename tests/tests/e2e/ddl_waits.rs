@@ -1,0 +1,173 @@
+//! Which statements wait for each other on a server without shards, and what they see afterwards.
+//!
+//! Each line of `ddl_waits.txt` has two statements, and a mark for each order in which they can run: `x` if the later
+//! one waits, `.` if it does not, `c` if it waits only in Cairn, and `p` if it waits only in PostgreSQL.
+
+use cairn_tests::{Client, Postgres, Server};
+
+use crate::lock_modes::assert_waits;
+
+const ATTACH: &str = "alter table p attach partition fresh for values from (40) to (50)";
+
+fn sessions(connect: &dyn Fn() -> Client) -> [Client; 3] {
+    connect().ok(include_str!("ddl_waits.sql"));
+    [(); 3].map(|()| {
+        let mut client = connect();
+        client.ok("set lock_timeout = '60s'; set default_transaction_isolation = 'read committed'");
+        client
+    })
+}
+
+fn check_recorded(own_mark: char, holder: &mut Client, other: &mut Client) {
+    for line in include_str!("ddl_waits.txt").lines() {
+        let (marks, statements) = line.split_once(' ').expect("the marks");
+        let (one, two) = statements.split_once(" | ").expect("two statements");
+        for (mark, (first, second)) in marks.chars().zip([(one, two), (two, one)]) {
+            holder.ok(&format!("begin; {first}"));
+            assert_waits(other, &format!("begin; {second}"), mark == 'x' || mark == own_mark, first);
+            holder.ok("rollback");
+        }
+    }
+}
+
+/// A statement that has waited for a partition or a referenced table uses its new definition and rows.
+fn check_results_after_waits([a, b, observer]: &mut [Client; 3]) {
+    const ROWS: &str = "select string_agg(id || ':' || n, ' ' order by id) from p where id < 20";
+    const TRIGGER: &str = "create trigger g before insert on p1 for each row execute function negate()";
+    const REFERENCE: &str = "create table r (id int references p1); insert into r values (3)";
+    for (first, second, outcome, rows) in [
+        ("truncate p1", "insert into p values (12, 12), (2, 2)", "ok", "2:2 11:11 12:12"),
+        ("create unique index on p1 (n)", "insert into p values (3, 2)", "23505", "2:2 11:11 12:12"),
+        ("alter table p1 add check (n < 9)", "update p set id = 4 where id = 12", "23514", "2:2 11:11 12:12"),
+        ("truncate p2; insert into p values (13, 0)", "update p set n = n + 1", "ok", "2:3 13:1"),
+        ("lock p2; insert into p values (14, 0)", "delete from p where id between 10 and 19", "ok", "2:3"),
+        (TRIGGER, "insert into p values (3, 5)", "ok", "2:3 3:-5"),
+        (REFERENCE, "delete from p", "23503", "2:3 3:-5"),
+    ] {
+        assert_eq!(outcome_after([a, b, observer], first, second), outcome, "{second}");
+        assert_eq!(observer.ok(ROWS).text(), rows, "{second}");
+    }
+    for (first, second, outcome) in [
+        ("alter table parent alter n type bigint; insert into parent values (2)", "insert into child values (2)", "ok"),
+        ("alter table parent alter n type text", "insert into child values (3)", "23503"),
+        ("alter table q rename id to key", "insert into to_q values (1)", "ok"),
+        ("create table m2 partition of m for values from (30) to (40)", "insert into p values (31, 0)", "ok"),
+        ("truncate m1", "select total()", "ok"),
+        ("drop table m2", "insert into p values (32, 0)", "23514"),
+    ] {
+        assert_eq!(outcome_after([a, b, observer], first, second), outcome, "{second}");
+    }
+
+    // DETACH CONCURRENTLY waits for the parent's users, but blocks no new ones.
+    a.ok("begin; select * from p where id = 1");
+    b.ask("alter table p detach partition p2 concurrently");
+    observer.until_session(b.key, "wait_event = 'virtualxid'");
+    observer.ok("begin; set local lock_timeout = 1; insert into p values (22, 0); commit");
+    a.ok("commit");
+    assert_eq!(b.outcome(), "ok");
+}
+
+/// Returns the outcome of a statement that waits until the first one has committed.
+fn outcome_after([a, b, observer]: [&mut Client; 3], first: &str, second: &str) -> String {
+    println!("{second} after {first}");
+    a.ok(&format!("begin; {first}"));
+    b.ask(second);
+    observer.until_blocked(b.key);
+    a.ok("commit");
+    b.outcome()
+}
+
+fn check_template_copies([a, b, observer]: &mut [Client; 3], mut in_template: Client) {
+    in_template.ok("create table t as select generate_series(1, 5000) n");
+    drop(in_template);
+    observer.ok("create database first template source");
+    for client in [&mut *a, &mut *b] {
+        client.ok("set lock_timeout = 1");
+    }
+    a.ask("create database second template source");
+    b.ask("create database third template source");
+    assert_eq!([a.outcome(), b.outcome()], ["ok", "ok"]);
+}
+
+#[test]
+fn postgresql_has_the_recorded_waits() {
+    let postgres = Postgres::start();
+    let mut clients = sessions(&|| postgres.connect());
+    check_recorded('p', &mut postgres.connect(), &mut postgres.connect());
+    check_results_after_waits(&mut clients);
+}
+
+#[test]
+fn statements_wait_as_recorded() {
+    let server = Server::start(&[]);
+    let mut clients = sessions(&|| server.connect());
+    check_recorded('c', &mut server.connect(), &mut server.connect());
+    check_results_after_waits(&mut clients);
+    assert_eq!(clients[0].ok("check table p").text(), "");
+    clients[0].ok("create database source");
+    check_template_copies(&mut clients, Client::connect_to(server.port(), "source").expect("a session"));
+}
+
+#[test]
+fn an_older_snapshot_gets_its_own_rows_or_fails() {
+    const SUM: &str = "select sum(n) from p where n > 0";
+    let server = Server::start(&[]);
+    let [mut a, mut b, mut writer] = sessions(&|| server.connect());
+    a.ok(&format!("begin isolation level repeatable read; {SUM}"));
+    writer.ok(&format!("begin isolation level serializable; {SUM}; insert into t values (33)"));
+    b.ok(&format!("{ATTACH}; create index on p1 (n)"));
+    for executor in ["short", "analytics", "auto"] {
+        a.ok(&format!("set cairn.executor = {executor}"));
+        assert_eq!(a.ok(SUM).value(), "33");
+        assert_eq!(a.ok("select id from p where n = 1").value(), "1");
+    }
+    assert_eq!(a.err("insert into p values (2, 2)"), "40001");
+    assert_eq!(writer.err("commit"), "40001");
+
+    for executor in ["short", "analytics"] {
+        a.ok("rollback");
+        a.ok(&format!(
+            "begin isolation level repeatable read; set cairn.executor = {executor}; select from p where id = 11"
+        ));
+        b.ok("reindex table p1");
+        assert_eq!(a.ok("select n from p where id = 11").value(), "11");
+        assert_eq!(a.err("select id from p where n = 1"), "40001");
+    }
+}
+
+#[test]
+fn concurrent_changes_leave_a_whole_catalog() {
+    let mut server = Server::start(&[]);
+    let [mut a, mut b, mut observer] = sessions(&|| server.connect());
+    a.ok("begin; create table s.new (e e default 'a', word citext collate c, n int default f(1));
+        insert into s.new (word) values ('A'); create view w as select f(1), 'a'::e; truncate p1");
+    b.ok("alter type e add value 'b' before 'a'; alter type e rename value 'a' to 'z'; alter type e rename to e2;
+        alter collation c rename to c2; create or replace function f(int) returns int immutable return 2;
+        alter function f rename to f2; alter schema s rename to s2");
+    b.ok(ATTACH);
+    a.ok("commit");
+    for (first, second, outcome) in [
+        ("create view v as table s2.t", "alter schema s2 rename to s3", "ok"),
+        ("alter publication pub add table t", "alter publication pub add table child", "ok"),
+        ("create publication new", "create publication new", "42710"),
+        ("create index i on t using gin (word gin_trgm_ops)", "drop extension pg_trgm", "2BP01"),
+        ("drop extension pg_trgm cascade", "create index on s3.new using gin ((n::text) gin_trgm_ops)", "42704"),
+        (
+            "insert into q3 values (9); delete from rest; alter table q attach partition q3 for values in (9)",
+            "insert into q values (9)",
+            "23505",
+        ),
+    ] {
+        assert_eq!(outcome_after([&mut a, &mut b, &mut observer], first, second), outcome, "{second}");
+    }
+    let check = |mut client: Client| {
+        client.ok("begin; insert into s3.new (word) values ('a')");
+        let query = "select concat_ws(' ', (select string_agg(concat(e, n), ',' order by n) from s3.new where word = 'a'),
+            (select w from w), (select sum(n) from p), (select count(*) from pg_publication_rel), pg_get_viewdef('v') ~ 's3')";
+        assert_eq!(client.ok(query).value(), "z1,z2 (2,z) 73 3 t");
+    };
+    check(server.connect());
+    server.kill();
+    server.restart().expect("the directory opens");
+    check(server.connect());
+}
