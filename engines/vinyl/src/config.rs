@@ -17,7 +17,7 @@ pub enum Compression {
 #[derive(Clone, PartialEq, Debug)]
 pub struct VinylConfig {
     /// The size of the block cache in bytes. Default 1 GiB, minimum 1 MiB. The reader pool reads uncached blocks from
-    /// disk. An eighth of it holds single rows.
+    /// disk. An eighth of it holds single rows, and another eighth scanned ranges.
     pub block_cache_bytes: usize,
     /// Whether indexes and bloom filters are stored in the block cache, in evictable partitions. By default they stay
     /// in RAM outside the cache. That takes about 1.6% of the data size with 100-byte rows, lets a core rule out an

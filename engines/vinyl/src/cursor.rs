@@ -23,12 +23,23 @@ pub(crate) fn open<'s>(
     depth: Depth,
 ) -> Result<Box<dyn Cursor + 's>, EngineError> {
     let number = store.catalog().find(space)?;
-    let Some((start, end)) = number.bounds(range) else { return Ok(Box::new(Empty)) };
+    let Some(bounds) = number.bounds(range) else { return Ok(Box::new(Empty)) };
+    Ok(open_stored(store, bounds, at, direction, depth))
+}
+
+/// Opens a cursor over the stored keys from `start` up to, but excluding, `end`.
+pub(crate) fn open_stored(
+    store: &Store,
+    (start, end): (Vec<u8>, Vec<u8>),
+    at: Timestamp,
+    direction: Direction,
+    depth: Depth,
+) -> Box<dyn Cursor + '_> {
     let at = store.readable(at);
     // Read this before creating the iterator, which does not see later batches.
     let turn = store.fronts.turn();
     let iterator = between(store, start.clone(), end.clone(), depth.options(at));
-    Ok(Box::new(Scan { store, start, end, at, turn, iterator, direction, depth, place: Place::Before }))
+    Box::new(Scan { store, start, end, at, turn, iterator, direction, depth, place: Place::Before })
 }
 
 /// Counts a space's current rows, up to `max`. Stops early if more than `max` obsolete entries lie between two rows.

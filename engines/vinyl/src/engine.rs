@@ -21,6 +21,7 @@ use crate::cursor;
 use crate::garbage::{self, Garbage};
 use crate::keys::Number;
 use crate::options;
+use crate::range_cache::{self, PartitionSet};
 use crate::reads::{self, Depth};
 use crate::shared_threads::PoolUser;
 use crate::store::{ReadCounters, Store, Writing};
@@ -84,16 +85,24 @@ impl Vinyl {
         self.statistics.then(|| self.store.read_counters())
     }
 
-    /// Returns the stored keys of the rows that a batch has written, omitting spaces that the batch dropped.
-    fn stored_rows(&self, ops: &[Op<'_>]) -> Vec<Vec<u8>> {
-        let catalog = self.store.catalog();
-        let stored = |op: &Op<'_>| {
-            let Op::Put { space, key, .. } = op else { return None };
-            let mut stored = Vec::new();
-            catalog.find(*space).ok()?.store(key, &mut stored);
-            Some(stored)
-        };
-        ops.iter().filter_map(stored).collect()
+    /// Visits the space, stored key, timestamp and row of each version that applied batches have written, omitting
+    /// spaces that they dropped. A delete has no row.
+    fn visit_written(
+        &self,
+        batches: &[(&[Op<'_>], Stamp)],
+        mut visit: impl FnMut(Number, &[u8], Timestamp, Option<&[u8]>),
+    ) {
+        let mut stored = Vec::new();
+        for (op, at) in batches.iter().flat_map(|(ops, stamp)| ops.iter().map(|op| (op, stamp.at))) {
+            let (space, key, row) = match op {
+                Op::Put { space, key, value } => (space, key, Some(*value)),
+                Op::Delete { space, key } => (space, key, None),
+                Op::CreateSpace { .. } | Op::DropSpace { .. } => continue,
+            };
+            let Ok(number) = self.store.catalog().find(*space) else { continue };
+            number.store(key, &mut stored);
+            visit(number, &stored, at, row);
+        }
     }
 
     /// Returns the counters of one space, estimated from its share of the files.
@@ -125,6 +134,7 @@ impl Vinyl {
             memory_bytes: self.store.number(CUR_SIZE_ALL_MEM_TABLES)
                 + self.store.number(ESTIMATE_TABLE_READERS_MEM)
                 + self.store.rows.bytes()
+                + self.store.ranges.bytes()
                 + self.store.number(rocksdb::properties::BLOCK_CACHE_USAGE),
             disk_bytes: self.store.file_bytes(),
         }
@@ -145,6 +155,8 @@ struct Applying<'s> {
     at: Timestamp,
     /// The stored key of the current operation.
     stored: Vec<u8>,
+    /// The range cache's partitions that it writes to.
+    partitions: PartitionSet,
 }
 
 impl Applying<'_> {
@@ -172,7 +184,9 @@ impl Applying<'_> {
     }
 
     fn place(&mut self, space: SpaceId, key: &[u8]) -> Result<(), EngineError> {
-        self.writing.with_catalog(|catalog| catalog.find(space))?.store(key, &mut self.stored);
+        let number = self.writing.with_catalog(|catalog| catalog.find(space))?;
+        number.store(key, &mut self.stored);
+        self.partitions.insert(number);
         Ok(())
     }
 }
@@ -216,16 +230,32 @@ impl Engine for Vinyl {
         writing.reserve(write_bytes(batches));
         let garbage = Garbage::of(stamp.index, self.look_one_in);
         self.store.fronts.begin();
-        let mut batch = Applying { store: &self.store, writing, garbage, at: stamp.at, stored: Vec::new() };
+        let (stored, partitions) = (Vec::new(), PartitionSet::default());
+        let mut batch = Applying { store: &self.store, writing, garbage, at: stamp.at, stored, partitions };
         for (ops, own) in batches {
             batch.at = own.at;
             ops.iter().try_for_each(|op| batch.add(op))?;
         }
-        let Applying { writing, garbage, .. } = batch;
+        let Applying { writing, garbage, partitions, .. } = batch;
+        let cached = self.store.ranges.begin_write(partitions, stamp.at);
         let written = self.pressure.observe(|| writing.finish(Persisted { index: stamp.index, at: stamp.at }));
         self.disk_is_full.store(matches!(written, Err(EngineError::NoSpace { .. })), Ordering::Relaxed);
-        self.store.fronts.end(stamp.at, || batches.iter().flat_map(|(ops, _)| self.stored_rows(ops)).collect());
+        self.store.fronts.end(stamp.at, |correct| {
+            self.visit_written(batches, |_, stored, _, row| {
+                if row.is_some() {
+                    correct(stored);
+                }
+            });
+        });
         written?;
+        if !cached.is_empty() {
+            self.visit_written(batches, |number, stored, at, row| {
+                if cached.contains(number) {
+                    self.store.ranges.update(number, stored, at, row);
+                }
+            });
+        }
+        self.store.ranges.end_write(partitions);
         self.collector.superseded(stamp.at, &garbage);
         Ok(())
     }
@@ -334,7 +364,7 @@ impl ResidentRead for Vinyl {
         at: Timestamp,
         direction: Direction,
     ) -> Result<Box<dyn Cursor + 'a>, EngineError> {
-        cursor::open(&self.store, space, range, at, direction, Depth::Memory)
+        range_cache::open(&self.store, space, range, at, direction)
     }
 }
 

@@ -9,12 +9,12 @@
 //! A batch that writes into such a gap shortens it before any reader uses the batch's timestamp. A concurrent scan
 //! records no gap that the batch could not correct: see [`Fronts::note`].
 
-use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use cairn_engine_api::Timestamp;
+use rustc_hash::FxHashMap;
 
 use crate::keys::Number;
 
@@ -33,7 +33,7 @@ pub(crate) struct Fronts {
 
 #[derive(Debug, Default)]
 struct Known {
-    gaps: HashMap<Number, Gap>,
+    gaps: FxHashMap<Number, Gap>,
     /// The timestamp of the last batch.
     newest: Timestamp,
 }
@@ -88,18 +88,19 @@ impl Fronts {
         self.turns.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// Marks the end of a batch, whether or not it succeeded. `written` returns its stored keys, which are checked
+    /// Marks the end of a batch, whether or not it succeeded. `written` visits its stored keys, which are checked
     /// without the lock because there may be many.
-    pub(crate) fn end(&self, at: Timestamp, written: impl FnOnce() -> Vec<Vec<u8>>) {
+    pub(crate) fn end(&self, at: Timestamp, written: impl FnOnce(&mut dyn FnMut(&[u8]))) {
         let before = self.known().gaps.clone();
         let mut after = before.clone();
-        let written = if before.is_empty() { Vec::new() } else { written() };
-        for key in written {
-            if let Some(gap) = Number::of(&key).and_then(|number| after.get_mut(&number))
-                && (&gap.start..&gap.first).contains(&&key)
-            {
-                gap.first = key;
-            }
+        if !before.is_empty() {
+            written(&mut |key| {
+                if let Some(gap) = Number::of(key).and_then(|number| after.get_mut(&number))
+                    && (&gap.start[..]..&gap.first[..]).contains(&key)
+                {
+                    gap.first = key.to_vec();
+                }
+            });
         }
         let mut known = self.known();
         self.turns.fetch_add(1, Ordering::SeqCst);
@@ -139,7 +140,7 @@ mod tests {
         fronts.note(fronts.turn(), &key(50), &key(60), Timestamp(6));
         assert_eq!((skip(10, 6), skip(10, 5)), (Some(key(60)), None));
         fronts.begin();
-        fronts.end(Timestamp(7), || vec![key(70), key(40), key(45)]);
+        fronts.end(Timestamp(7), |visit| [70, 40, 45].into_iter().for_each(|written| visit(&key(written))));
         assert_eq!((skip(10, 6), skip(41, 6)), (Some(key(40)), None));
     }
 
@@ -152,7 +153,7 @@ mod tests {
         fronts.note(before, &key(1), &key(9), Timestamp(5));
         assert_eq!(fronts.skip(&key(1), Timestamp(5)), None);
         fronts.note(beside, &key(1), &key(9), Timestamp(5));
-        fronts.end(Timestamp(6), || vec![key(4)]);
+        fronts.end(Timestamp(6), |visit| visit(&key(4)));
         assert_eq!(fronts.skip(&key(1), Timestamp(6)), Some(key(4)), "the batch has corrected it");
         fronts.note(beside, &key(1), &key(9), Timestamp(6));
         assert_eq!(fronts.skip(&key(1), Timestamp(6)), Some(key(4)), "too late");

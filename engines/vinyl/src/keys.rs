@@ -68,7 +68,13 @@ impl Number {
         (start < end).then_some((start, end))
     }
 
-    fn joined(self, key: &[u8], tail: &[u8]) -> Vec<u8> {
+    /// Returns the user key of a stored key, or `None` if that is outside this space.
+    pub(crate) fn user_key(self, stored: &[u8]) -> Option<&[u8]> {
+        stored.strip_prefix(&self.0.to_be_bytes())
+    }
+
+    /// Returns the stored form of `key` followed by `tail`.
+    pub(crate) fn joined(self, key: &[u8], tail: &[u8]) -> Vec<u8> {
         [&self.0.to_be_bytes(), key, tail].concat()
     }
 }

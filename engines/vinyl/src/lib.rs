@@ -25,6 +25,8 @@
 //! and the block cache. `apply` can stall behind compactions, so it runs on the applier thread, and [`Admission`] slows
 //! only the writers of this engine.
 //!
+//! **Two caches precede RocksDB:** `row_cache` for point reads, and `range_cache` for the scans of a core.
+//!
 //! **Garbage collection.** [`Engine::collect`] advances the timestamp below which compactions may drop superseded
 //! versions, and occasionally starts a full compaction. RocksDB drops a tombstone only when no older version remains.
 //!
@@ -61,6 +63,7 @@ mod keys;
 mod lazy;
 mod options;
 mod policy;
+mod range_cache;
 mod reads;
 mod row_cache;
 mod shared_threads;

@@ -71,6 +71,13 @@ pub(crate) fn get(
     KIT.with_borrow_mut(|Kit { stored, memory, disk, uncached }| {
         number.store(key, stored);
         let Lookup::Miss(vacancy) = store.rows.get(stored, at, out) else { return Ok(true) };
+        let (vacancy, start) = (vacancy.filter(|_| depth != Depth::Uncached), out.len());
+        if let Some(is_found) = store.ranges.get(number, stored, at, out) {
+            if let Some(vacancy) = vacancy.filter(|_| is_found) {
+                store.rows.fill(vacancy, stored, &out[start..]);
+            }
+            return Ok(is_found);
+        }
         let options = match depth {
             Depth::Memory => memory,
             Depth::Disk => disk,
@@ -79,7 +86,7 @@ pub(crate) fn get(
         options.set_timestamp(store.readable(at).0.to_le_bytes());
         let found = store.db.get_pinned_opt(stored.as_slice(), options);
         let Some(row) = found.map_err(|error| depth.explain("read a row from vinyl", error))? else { return Ok(false) };
-        if let Some(vacancy) = vacancy.filter(|_| depth != Depth::Uncached) {
+        if let Some(vacancy) = vacancy {
             store.rows.fill(vacancy, stored, &row);
         }
         out.extend_from_slice(&row);

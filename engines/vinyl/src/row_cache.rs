@@ -7,12 +7,12 @@
 //! Eviction approximates LRU with two generations: a hit moves a row to the young one, and when that is full, it
 //! replaces the old one.
 
-use std::collections::HashMap;
-use std::hash::{BuildHasher, RandomState};
+use std::hash::BuildHasher;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use cairn_engine_api::Timestamp;
+use rustc_hash::{FxBuildHasher, FxHashMap};
 
 /// With many partitions, few of them have a write above a reader's snapshot.
 const PARTITIONS: usize = 256;
@@ -21,15 +21,14 @@ const ROW_OVERHEAD_BYTES: usize = 80;
 /// A larger row costs little more to find in its block than to copy.
 const ROW_BYTES_MAX: usize = 2 << 10;
 
-/// Returns the part of the engine's cache that holds rows. The rest holds blocks.
+/// Returns the part of the engine's cache that this cache and the range cache share equally. The rest holds blocks.
 pub(crate) fn share_of(cache_bytes: usize) -> usize {
-    cache_bytes / 8
+    cache_bytes / 4
 }
 
 /// See the module's documentation. Its keys are stored keys.
 pub(crate) struct RowCache {
     partitions: Box<[Mutex<Partition>]>,
-    hasher: RandomState,
     generation_bytes_max: usize,
     bytes: AtomicUsize,
     completed_writes: AtomicU64,
@@ -48,7 +47,7 @@ struct Partition {
 #[derive(Default)]
 struct Generation {
     /// By the hash of the key.
-    rows: HashMap<u64, CachedRow>,
+    rows: FxHashMap<u64, CachedRow>,
     /// The memory of all rows that it has received.
     bytes: usize,
 }
@@ -91,7 +90,6 @@ impl RowCache {
     pub(crate) fn new(bytes_max: usize, newest: Timestamp) -> Self {
         Self {
             partitions: (0..PARTITIONS).map(|_| Mutex::new(Partition { newest, ..Partition::default() })).collect(),
-            hasher: RandomState::new(),
             generation_bytes_max: bytes_max / PARTITIONS / 2,
             bytes: AtomicUsize::new(0),
             completed_writes: AtomicU64::new(0),
@@ -105,7 +103,7 @@ impl RowCache {
 
     /// Appends the row of `key` at `at` to `out`, if it is cached.
     pub(crate) fn get(&self, key: &[u8], at: Timestamp, out: &mut Vec<u8>) -> Lookup {
-        let hash = self.hasher.hash_one(key);
+        let hash = FxBuildHasher.hash_one(key);
         let mut partition = self.partition(hash);
         if let Some(row) = partition.young.rows.get(&hash) {
             return row.read(key, at, out);
@@ -135,7 +133,7 @@ impl RowCache {
 
     /// Writer only: announces that the next write gives `key` a version at `at`.
     pub(crate) fn invalidate(&self, key: &[u8], at: Timestamp) {
-        let hash = self.hasher.hash_one(key);
+        let hash = FxBuildHasher.hash_one(key);
         let partition = &mut *self.partition(hash);
         partition.last_write = self.completed_writes.load(Ordering::Relaxed) + 1;
         partition.newest = partition.newest.max(at);

@@ -18,6 +18,7 @@ use crate::fronts::Fronts;
 use crate::full::Full;
 use crate::keys::{APPLIED, CATALOG, NEWEST, OWN};
 use crate::options::FileOptions;
+use crate::range_cache::RangeCache;
 use crate::row_cache::{self, RowCache};
 use crate::{format, tuning};
 
@@ -39,6 +40,7 @@ pub(crate) struct Store {
     full: Full,
     pub(crate) fronts: Fronts,
     pub(crate) rows: RowCache,
+    pub(crate) ranges: RangeCache,
     /// RocksDB's watermark, and the timestamp of the last batch, when the database was opened.
     opened: (Timestamp, Timestamp),
 }
@@ -68,6 +70,7 @@ impl Store {
         let db = DB::open_cf_descriptors(&options, directory, [family]).map_err(|error| library(&context, error))?;
         let catalog = read_catalog(&db, directory)?;
         let applied = read_applied(&db, directory)?;
+        let cache_bytes = row_cache::share_of(config.block_cache_bytes) / 2;
         let store = Self {
             db,
             options,
@@ -77,7 +80,8 @@ impl Store {
             persisted: Mutex::new(applied),
             full: Full::default(),
             fronts: Fronts::new(applied.at),
-            rows: RowCache::new(row_cache::share_of(config.block_cache_bytes), applied.at),
+            rows: RowCache::new(cache_bytes, applied.at),
+            ranges: RangeCache::new(cache_bytes, applied.at),
             opened: (Timestamp::ZERO, applied.at),
         };
         let watermark = store.watermark()?;
@@ -109,7 +113,7 @@ impl Store {
     /// Begins a write. There is one writer at a time.
     pub(crate) fn write(&self) -> Writing<'_> {
         let applied = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
-        Writing { store: self, applied, batch: WriteBatch::default(), catalog: None }
+        Writing { store: self, family: self.family(), applied, batch: WriteBatch::default(), catalog: None }
     }
 
     pub(crate) fn persisted(&self) -> Persisted {
@@ -189,6 +193,7 @@ impl Store {
 /// A write batch under construction. Dropping it without [`Writing::finish`] has no effect on the database.
 pub(crate) struct Writing<'s> {
     store: &'s Store,
+    family: &'s ColumnFamily,
     applied: MutexGuard<'s, Persisted>,
     batch: WriteBatch,
     /// The catalog after this write, when the write changes it.
@@ -222,17 +227,17 @@ impl Writing<'_> {
 
     pub(crate) fn put(&mut self, stored: &[u8], at: Timestamp, value: &[u8]) {
         self.store.rows.invalidate(stored, at);
-        self.batch.put_cf_with_ts(self.store.family(), stored, at.0.to_le_bytes(), value);
+        self.batch.put_cf_with_ts(self.family, stored, at.0.to_le_bytes(), value);
     }
 
     pub(crate) fn delete(&mut self, stored: &[u8], at: Timestamp) {
         self.store.rows.invalidate(stored, at);
-        self.batch.delete_cf_with_ts(self.store.family(), stored, at.0.to_le_bytes());
+        self.batch.delete_cf_with_ts(self.family, stored, at.0.to_le_bytes());
     }
 
     /// Writes the batch atomically, together with the `applied` position and the catalog if it has changed.
     pub(crate) fn finish(mut self, applied: Persisted) -> Result<(), EngineError> {
-        let family = self.store.family();
+        let family = self.family;
         let record = [applied.index.0.to_le_bytes(), applied.at.0.to_le_bytes()].concat();
         self.batch.put_cf_with_ts(family, APPLIED, OWN, record);
         if let Some(catalog) = &self.catalog {

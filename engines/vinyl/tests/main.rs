@@ -8,4 +8,5 @@ mod fronts;
 mod groups;
 mod lazy;
 mod options;
+mod range_cache;
 mod shrink;
