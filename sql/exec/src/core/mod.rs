@@ -11,6 +11,8 @@ pub mod cluster_sessions;
 pub mod coordinator;
 pub mod database;
 pub mod dirty_bytes;
+#[doc(hidden)]
+pub mod low_priority;
 pub mod reader;
 pub mod replica_sets;
 pub(crate) mod shard_map;
@@ -268,7 +270,7 @@ pub struct Core {
     pub in_doubt: InDoubtTransactions,
     /// The queue of statements that let all other input go first.
     #[doc(hidden)]
-    pub low_priority: tokio::sync::Mutex<()>,
+    pub low_priority: low_priority::LowPriorityQueue,
     /// The schema changes of prepared transactions, by their numbers.
     pub(crate) prepared_ddl: RefCell<BTreeMap<u32, PreparedSchema>>,
     /// The log index of the newest commit of a prepared transaction, which may not be durable yet.
@@ -389,7 +391,7 @@ impl Core {
             notifications: RefCell::default(),
             prepared: PreparedTransactions::new(Default::default()),
             in_doubt: InDoubtTransactions::default(),
-            low_priority: tokio::sync::Mutex::default(),
+            low_priority: low_priority::LowPriorityQueue::default(),
             prepared_ddl: RefCell::default(),
             last_decision: Cell::new(LogIndex::ZERO),
             last_definition: Cell::new(LogIndex::ZERO),

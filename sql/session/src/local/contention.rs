@@ -6,6 +6,7 @@
 //!
 //! On a saturated core, a block also spends most of its time in the queue, where its reads become stale. The queries in
 //! the first half of such a block therefore have low priority, so that it waits while it has little to lose.
+//! Among them the oldest block goes first. In arrival order, all blocks would reach their second halves together.
 
 use cairn_sql_exec::core::Core;
 use cairn_sql_exec::transaction::state::TransactionState;
@@ -22,6 +23,8 @@ const TOLERATED_FAILURES: u32 = 5;
 const READS_MAX: usize = 256;
 /// A query of low priority stops yielding after this time.
 const YIELD_NANOS_MAX: u64 = 5_000_000;
+/// A block's age counts only up to this time, so that long blocks cannot starve new ones.
+const AGE_NANOS_MAX: u64 = 50_000_000;
 
 /// The recent serialization failures of a session.
 #[derive(Default)]
@@ -33,6 +36,8 @@ pub(super) struct Contention {
     /// The number of statements in the current transaction, and in the last block.
     statements: u32,
     block_statements: u32,
+    /// The core's monotonic time when the current transaction began.
+    began: u64,
 }
 
 impl Contention {
@@ -51,6 +56,9 @@ impl Contention {
         let is_first = matches!(state, TransactionState::Idle);
         if is_first && self.statements > 1 {
             self.block_statements = self.statements;
+        }
+        if is_first {
+            self.began = core.monotonic_nanos();
         }
         self.statements = if is_first { 1 } else { self.statements.saturating_add(1) };
         let is_contended = self.remaining > TOLERATED_FAILURES * FAILURE_STATEMENTS;
@@ -72,16 +80,13 @@ impl Contention {
 
 #[doc(hidden)]
 impl Session {
-    /// Lets the core serve other connections first, if the input that has just arrived has low priority. The core polls
-    /// its sockets between any two such inputs, and never idles because of them.
+    /// Lets the core serve other connections first, if the input that has just arrived has low priority.
     pub async fn yield_to_older_blocks(&self) {
         let (core, own) = (&self.backend.core, &self.backend.session_state.get().movement.contention);
         if own.has_only_read && own.statements <= own.block_statements / 2 && self.backend.in_block() {
-            let deadline = core.monotonic_nanos() + YIELD_NANOS_MAX;
-            let _turn = core.low_priority.lock().await;
-            if core.monotonic_nanos() < deadline {
-                tokio::task::yield_now().await;
-            }
+            let now = core.monotonic_nanos();
+            let rank = (own.began.max(now.saturating_sub(AGE_NANOS_MAX)), self.backend.process);
+            core.low_priority.wait(rank, || core.monotonic_nanos() >= now + YIELD_NANOS_MAX).await;
         }
     }
 }
