@@ -310,7 +310,9 @@ impl DistributedState {
         self.change_reports.clear();
         self.unchecked.clear();
         self.captures_locally = false;
-        self.reserved_keys.clear();
+        if !self.reserved_keys.is_empty() {
+            self.reserved_keys.clear();
+        }
     }
 
     /// Returns whether there may be row changes or key reservations to process.

@@ -96,6 +96,8 @@ pub(crate) struct Project {
     has_row: bool,
     /// Whether no target can fail or have an effect. PostgreSQL evaluates them for the rows before OFFSET too.
     can_skip: bool,
+    /// The register and its columns, if the targets are only columns of one other register.
+    columns: Option<(RegisterId, Arc<[usize]>)>,
 }
 
 impl Project {
@@ -103,14 +105,29 @@ impl Project {
         let can_skip = targets
             .iter()
             .all(|target| matches!(target.code, Code::Column { .. } | Code::TextColumn { .. } | Code::Const(_)));
+        let columns = plain_columns(&targets).filter(|(source, _)| *source != output);
         Node::new(move || Self {
             input: input.start(),
             targets: Evaluator::new(&targets),
             output,
             has_row: false,
             can_skip,
+            columns: columns.clone(),
         })
     }
+}
+
+/// Returns the register and the columns, if all targets are columns of one register.
+fn plain_columns(targets: &Expressions) -> Option<(RegisterId, Arc<[usize]>)> {
+    let (mut register, mut columns) = (None, Vec::new());
+    for target in targets.iter() {
+        let (Code::Column { source, column } | Code::TextColumn { source, column }) = target.code else { return None };
+        if *register.get_or_insert(source) != source {
+            return None;
+        }
+        columns.push(usize::from(column));
+    }
+    Some((usize::from(register?), columns.into()))
 }
 
 impl Operator for Project {
@@ -119,7 +136,14 @@ impl Operator for Project {
             return Ok(false);
         }
         self.has_row = true;
-        self.targets.store(self.output, cx)?;
+        match &self.columns {
+            Some((source, columns)) => {
+                let [from, to] =
+                    cx.state.registers.get_disjoint_mut([*source, self.output]).expect("the registers differ");
+                to.set_columns(from, columns)?;
+            }
+            None => self.targets.store(self.output, cx)?,
+        }
         self.has_row = false;
         Ok(true)
     }

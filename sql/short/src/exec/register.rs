@@ -42,6 +42,8 @@ enum SavedRegister {
     Empty,
     /// The key followed by the row, and the key's length.
     Stored(Vec<u8>, usize),
+    /// A single value, which needs no allocation.
+    Value(Datum),
     Values(Vec<Datum>),
 }
 
@@ -75,6 +77,16 @@ impl Register {
         self.change(Content::Values);
         self.values.clear();
         &mut self.values
+    }
+
+    /// Stores some columns of another register's row. The header of a table row is parsed only once.
+    #[inline]
+    pub(crate) fn set_columns(&mut self, from: &Self, columns: &[usize]) -> Result<(), SqlError> {
+        let values = self.values_mut();
+        match from.source() {
+            Source::Row { layout, row, .. } => Ok(layout.decode_columns(row, columns, values)?),
+            source => columns.iter().try_for_each(|column| source.column(*column).map(|value| values.push(value))),
+        }
     }
 
     /// Stores a copy of a table row.
@@ -135,9 +147,15 @@ impl SavedRow {
         let save = |register: &Register| match register.content {
             Content::Empty => SavedRegister::Empty,
             Content::Stored => SavedRegister::Stored([&register.key[..], &register.row].concat(), register.key.len()),
-            Content::Values => SavedRegister::Values(register.values.clone()),
+            Content::Values => match &register.values[..] {
+                [value] => SavedRegister::Value(value.clone()),
+                values => SavedRegister::Values(values.to_vec()),
+            },
         };
-        Self(ids.iter().map(|id| save(&registers[*id])).collect())
+        Self(match ids {
+            [id] => SmallVec::from_buf([save(&registers[*id])]),
+            _ => ids.iter().map(|id| save(&registers[*id])).collect(),
+        })
     }
 
     /// Copies the row back to the registers that it came from.
@@ -147,6 +165,7 @@ impl SavedRow {
             match saved {
                 SavedRegister::Empty => register.clear(),
                 SavedRegister::Stored(bytes, key) => register.set_stored(&bytes[..*key], &bytes[*key..]),
+                SavedRegister::Value(value) => register.values_mut().push(value.clone()),
                 SavedRegister::Values(values) => register.values_mut().extend_from_slice(values),
             }
         }
@@ -155,6 +174,7 @@ impl SavedRow {
     /// Like [`Self::restore`], for a row that is not needed again.
     pub(crate) fn move_back(mut self, registers: &mut [Register], ids: &[RegisterId]) {
         match &mut self.0[..] {
+            [SavedRegister::Value(value)] => registers[ids[0]].values_mut().push(std::mem::replace(value, Datum::Null)),
             [SavedRegister::Values(values)] => registers[ids[0]].values_mut().append(values),
             _ => self.restore(registers, ids),
         }
@@ -164,6 +184,7 @@ impl SavedRow {
     #[inline]
     pub(crate) fn first_values(&self) -> &[Datum] {
         match self.0.first() {
+            Some(SavedRegister::Value(value)) => std::slice::from_ref(value),
             Some(SavedRegister::Values(values)) => values,
             _ => &[],
         }
@@ -174,6 +195,7 @@ impl SavedRow {
         let bytes = |saved: &SavedRegister| match saved {
             SavedRegister::Empty => 0,
             SavedRegister::Stored(bytes, _) => bytes.len(),
+            SavedRegister::Value(value) => bytes_of(std::slice::from_ref(value)),
             SavedRegister::Values(values) => bytes_of(values),
         };
         self.0.iter().map(|saved| size_of::<SavedRegister>() + bytes(saved)).sum()

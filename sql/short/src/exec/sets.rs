@@ -21,7 +21,11 @@ pub(crate) type KeyColumns = Arc<[(usize, TypeId)]>;
 /// Extracts a key from a row.
 #[inline]
 pub(crate) fn row_key(columns: &[(usize, TypeId)], row: &[Datum]) -> RowKey {
-    columns.iter().map(|(column, ty)| HashKey { ty: *ty, datum: row[*column].clone() }).collect()
+    let part = |(column, ty): &(usize, TypeId)| HashKey { ty: *ty, datum: row[*column].clone() };
+    match columns {
+        [only] => RowKey::from_buf([part(only)]),
+        _ => columns.iter().map(part).collect(),
+    }
 }
 
 /// A set of rows.
