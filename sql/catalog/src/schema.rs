@@ -370,6 +370,14 @@ pub struct ForeignKey {
     pub apart: bool,
 }
 
+impl ForeignKey {
+    /// Returns whether it references a key with these columns, which it may list in any order.
+    #[doc(hidden)]
+    pub fn references(&self, columns: &[usize]) -> bool {
+        columns.len() == self.target_columns.len() && columns.iter().all(|at| self.target_columns.contains(at))
+    }
+}
+
 /// A referential action.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ForeignAction {
@@ -451,7 +459,7 @@ pub struct View {
     pub options: Vec<(String, String)>,
     /// The view's own column defaults, as positions and SQL text. They override those of the base table.
     pub defaults: Vec<(usize, Arc<str>)>,
-    /// The updatable columns, or `None` if the view is not updatable.
+    /// The updatable columns, or `None` if the view is not updatable. A view with none still allows DELETE.
     pub writable: Option<Vec<usize>>,
     /// The triggers, sorted by name.
     pub triggers: Vec<Arc<Trigger>>,

@@ -44,6 +44,11 @@ impl Oid {
         Oid(FIRST_SCHEMA + process.unsigned_abs() % (1 << 28))
     }
 
+    /// Returns the name of this temporary schema.
+    pub(crate) fn temporary_schema_name(self) -> String {
+        format!("pg_temp_{}", self.0 - FIRST_SCHEMA)
+    }
+
     /// Returns whether this is the OID of a temporary schema.
     pub fn is_temporary_schema(self) -> bool {
         self.0 >= FIRST_SCHEMA
@@ -92,7 +97,7 @@ impl Catalog {
     /// Adds a session's temporary schema, unless it exists.
     pub fn add_temporary_schema(&mut self, oid: Oid) {
         if self.schema_by_oid(oid).is_none() {
-            self.add_schema(Schema { oid, name: format!("pg_temp_{}", oid.0 - FIRST_SCHEMA).into() });
+            self.add_schema(Schema { oid, name: oid.temporary_schema_name().into() });
         }
     }
 

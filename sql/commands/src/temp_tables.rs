@@ -7,8 +7,10 @@ use cairn_sql_catalog::schema::{OnCommit, TableKind};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::Client;
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_types::SqlError;
 use cairn_txn::Access;
 
+use crate::ddl::drop::referencing_tables;
 use crate::ddl::{DdlContext, apply, stop_from_catalog_error};
 
 /// Runs the ON COMMIT actions, just before the commit.
@@ -28,6 +30,14 @@ pub async fn run_on_commit_actions(backend: &mut Backend, deadline: Option<Insta
     loop {
         let changed = apply::try_catalog_change(backend, true, |ddl| {
             ddl.drop_quietly(&dropped)?;
+            if let Some((other, table)) = referencing_tables(ddl.catalog(), &emptied).first() {
+                let (other, table) = (&other.name, &table.name);
+                let detail = format!(
+                    "Table \"{other}\" references \"{table}\", but they do not have the same ON COMMIT setting."
+                );
+                let error = SqlError::unsupported_message("unsupported ON COMMIT and foreign key combination");
+                return Err(error.detail(detail).into());
+            }
             for table in &emptied {
                 // A partition or child has been dropped with its parent.
                 if ddl.catalog().table(table.oid).is_some() {

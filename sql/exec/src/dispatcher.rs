@@ -160,6 +160,16 @@ pub trait Dispatcher {
         deadline: Option<Instant>,
     ) -> BoxFuture<'a, Result<usize, Failure>>;
 
+    /// Computes the remaining rows of one cursor WITH HOLD before the commit. Returns `false` if none needs that.
+    #[doc(hidden)]
+    fn persist_cursor<'a>(
+        &self,
+        _backend: &'a mut Backend,
+        _client: ClientRef<'a>,
+    ) -> BoxFuture<'a, Result<bool, Failure>> {
+        Box::pin(async { Ok(false) })
+    }
+
     /// Closes the cursors that end with the transaction. Those WITH HOLD survive unless their own transaction aborted.
     fn close_transaction_cursors(&self, backend: &mut Backend, committed: bool);
 

@@ -137,7 +137,8 @@ impl Body {
         routine: &Routine,
         deadline: Option<Instant>,
     ) -> Result<Rc<Self>, SqlError> {
-        let block = parse_block(&routine.body).map_err(cairn_sql_parser::position::strip)?;
+        let text = cairn_sql_binder::plpgsql::body_text(routine, backend.settings.decoded().plain_escapes)?;
+        let block = parse_block(&text).map_err(cairn_sql_parser::position::strip)?;
         Self::new(backend, &block, Signature::of(routine), routine.volatility != 'v', deadline).await
     }
 

@@ -26,13 +26,15 @@ use crate::sql::{Nested, run_nested};
 /// The statements of a SQL routine.
 pub(crate) struct SqlBody {
     routine: Arc<Routine>,
+    /// Whether it was parsed with `standard_conforming_strings` off.
+    plain_escapes: bool,
     /// Each statement's text for `prepare`, and its latest plan.
     statements: Vec<(String, RefCell<Option<Rc<Prepared>>>)>,
 }
 
 impl SqlBody {
-    fn parse(routine: &Arc<Routine>) -> Result<Self, SqlError> {
-        let parsed = parse(&routine.body).map_err(strip)?;
+    fn parse(routine: &Arc<Routine>, plain_escapes: bool) -> Result<Self, SqlError> {
+        let parsed = parse(&cairn_sql_binder::plpgsql::body_text(routine, plain_escapes)?).map_err(strip)?;
         let has_result = routine.result != TypeId::VOID.0;
         if has_result && parsed.is_empty() {
             return Err(missing_result_error(routine));
@@ -41,7 +43,7 @@ impl SqlBody {
             let is_result = has_result && at + 1 == parsed.len();
             (routine_statement_text(routine, statement.text(), is_result), RefCell::default())
         });
-        Ok(Self { routine: routine.clone(), statements: statements.collect() })
+        Ok(Self { routine: routine.clone(), plain_escapes, statements: statements.collect() })
     }
 }
 
@@ -51,11 +53,15 @@ pub(crate) async fn run_sql_body(
     routine: &Arc<Routine>,
     args: &[Datum],
 ) -> Result<Datum, Failure> {
+    let plain_escapes = backend.settings.decoded().plain_escapes;
     let bodies = &mut backend.routine_cache.calls().sql_bodies;
-    let body = match bodies.get(&routine.oid).filter(|known| Arc::ptr_eq(&known.routine, routine)) {
+    let body = match bodies
+        .get(&routine.oid)
+        .filter(|known| Arc::ptr_eq(&known.routine, routine) && known.plain_escapes == plain_escapes)
+    {
         Some(known) => known.clone(),
         None => {
-            let body = Rc::new(SqlBody::parse(routine)?);
+            let body = Rc::new(SqlBody::parse(routine, plain_escapes)?);
             bodies.insert(routine.oid, body.clone());
             body
         }

@@ -132,9 +132,10 @@ impl Driver<'_> {
         let types: Vec<TypeId> = using.iter().map(|arg| self.machine.shapes.get(*arg).ty.id).collect();
         let params: Vec<Datum> = using.iter().map(|arg| self.machine.values[*arg].clone()).collect();
         let mut last = None;
+        let source = prepare::normalize_escapes(backend, &text).map_err(strip)?;
         let statements = match text.len() > INLINE_TEXT_BYTES_MAX {
-            true => Box::pin(pool_bind::parse_on_pool(backend, &text)).await,
-            false => parse(&text),
+            true => Box::pin(pool_bind::parse_on_pool(backend, &source)).await,
+            false => parse(&source),
         };
         for statement in &statements.map_err(strip)? {
             if let Some(earlier) = last.take() {

@@ -1,8 +1,8 @@
 //! SQL cursors: DECLARE, FETCH, MOVE, CLOSE.
 //!
 //! A cursor reads the snapshot of its DECLARE, so it does not see later changes. A forward-only cursor pulls rows from
-//! the suspended query on demand. A `WITH HOLD` cursor is materialized at once, and so is a `SCROLL` cursor unless its
-//! rows have effects. Both spill to a file if they are large.
+//! the suspended query on demand. A `WITH HOLD` cursor is materialized at once, or at COMMIT if it has side effects. A
+//! `SCROLL` cursor is materialized at once unless its rows have effects. Both spill to a file if they are large.
 //!
 //! If neither SCROLL nor NO SCROLL is given and PostgreSQL could scan its plan backward, the fetched rows are buffered
 //! up to a limit. A cursor for a table's changes never ends: a later FETCH may return more rows.
@@ -20,6 +20,7 @@ use cairn_sql_distributed::platform::if_sharded;
 use cairn_sql_distributed::transaction::snapshot;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Format, Formats};
+use cairn_sql_exec::client_ref::ClientRef;
 use cairn_sql_exec::command_name::locking_name;
 use cairn_sql_exec::dispatcher::StoredCursor;
 use cairn_sql_exec::execute::select::RunningQuery;
@@ -55,7 +56,7 @@ pub(crate) struct Cursor {
     pub(crate) current_row: CurrentRow,
     /// Whether FETCH computes its rows on the core.
     is_on_demand: bool,
-    /// Whether it was declared SCROLL, so that it is materialized when its buffer is full.
+    /// Whether it was declared SCROLL or WITH HOLD, so that it is materialized when its buffer is full.
     must_scroll: bool,
     rows: CursorRows,
     /// The position: 0 before the first row, n on row n, and the row count plus 1 after the last row.
@@ -160,10 +161,16 @@ pub(crate) async fn declare_cursor(
     if !query.locking.is_empty() {
         backend.check_tables_writable(locking_name(query), prepared.tables())?;
     }
-    let opened =
-        if hold { None } else { Box::pin(on_demand::declare(backend, query, &prepared, params, deadline)).await? };
-    let (is_on_demand, must_scroll) = (opened.is_some(), scroll == Some(true));
-    let stream = |pending| match scroll.unwrap_or_else(|| supports_backward_scan(query)) {
+    // A function's cursor is not left for COMMIT, which may run with the privileges of another role.
+    let waits_for_commit =
+        prepared.has_side_effects() && matches!(backend.state, TransactionState::Block(_)) && backend.call_depth() == 0;
+    let opened = if hold && !waits_for_commit {
+        None
+    } else {
+        Box::pin(on_demand::declare(backend, query, &prepared, params, deadline)).await?
+    };
+    let (is_on_demand, must_scroll) = (opened.is_some(), hold || scroll == Some(true));
+    let stream = |pending| match hold || scroll.unwrap_or_else(|| supports_backward_scan(query)) {
         true => CursorRows::Buffered { pending, rows: Vec::new(), ended: false },
         false => CursorRows::Streaming { pending, current: None },
     };
@@ -171,7 +178,7 @@ pub(crate) async fn declare_cursor(
         Some(pending) => stream(pending),
         None => {
             let running = stages::start_inner_query(backend, query, &prepared, params, deadline).await?;
-            match hold || must_scroll {
+            match must_scroll {
                 true => CursorRows::Materialized(materialize_rows(backend, running, deadline).await?),
                 false => stream(PendingRows {
                     more: Some(suspended::suspend_query(backend, running)),
@@ -320,7 +327,7 @@ async fn push_rows(
     backend.interruptible(deadline, push).await??
 }
 
-/// Materializes a SCROLL cursor that has buffered its rows so far.
+/// Materializes a cursor that has buffered its rows so far.
 async fn materialize_buffered(
     backend: &mut Backend,
     cursor: &mut Cursor,
@@ -340,6 +347,22 @@ async fn materialize_buffered(
     cursor.memory.add(&backend.memory_quota(), OBJECT_BYTES + spool.memory_bytes())?;
     cursor.rows = CursorRows::Materialized(spool);
     Ok(())
+}
+
+/// Materializes the oldest cursor WITH HOLD that still computes rows on demand. Returns `false` if there is none.
+pub(crate) async fn persist_cursor(backend: &mut Backend, mut client: ClientRef<'_>) -> Result<bool, Failure> {
+    let cursors = &mut backend.session_state.get_mut().cursors;
+    let open = cursors.iter().filter(|(_, own)| own.hold && own.is_on_demand);
+    let oldest = open.min_by_key(|(_, own)| own.declared).map(|(name, _)| name.clone());
+    let Some((name, mut cursor)) = oldest.and_then(|name| cursors.remove_entry(&name)) else { return Ok(false) };
+    if !cursor.failed {
+        let deadline = backend.statement_deadline();
+        materialize_buffered(backend, &mut cursor, deadline).await?;
+        on_demand::end_fetch(backend, deadline, &mut client).await?;
+        cursor.is_on_demand = false;
+        backend.session_state.get_mut().cursors.insert(name, cursor);
+    }
+    Ok(true)
 }
 
 pub(crate) async fn run_fetch(

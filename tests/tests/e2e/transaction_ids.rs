@@ -75,3 +75,25 @@ fn an_outbox_reader_skips_no_row() {
     }
     assert_eq!(count, 160);
 }
+
+#[test]
+fn xmin_is_refused_as_the_identity_of_a_transaction() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    client.ok("create table t (id int primary key); insert into t values (1), (2)");
+    for query in [
+        "select xmin = pg_current_xact_id()::xid from t",
+        "select a.xmin = b.xmin from t a, t b",
+        "select a.xmin is distinct from b.xmin from t a, t b",
+        "select id from t where xmin not in (select xmin from t where id = 1)",
+        "select id from t where xmin::text <> (select xmin::text from t where id = 1)",
+        "select xmin, count(*) from t group by 1",
+        "select distinct xmin from t",
+        "create trigger g before update on t for each row when (new.xmin <> '0') execute function suppress_redundant_updates_trigger()",
+        "select count(distinct xmin::text) from t",
+        "select count(*) over (partition by xmin::text) from t",
+    ] {
+        assert_eq!(client.err(query), "0A000", "{query}");
+    }
+    assert_eq!(client.ok("select count(*) from (select distinct id, xmin from t) s").text(), "2");
+}

@@ -111,6 +111,8 @@ pub(crate) struct Level {
     pub(crate) sources: Vec<(Oid, i16)>,
     /// The FROM items of which the role may read only some columns.
     pub(crate) partly_readable: Vec<(RelId, Relation)>,
+    /// Whether the FROM item being bound is part of a join that has column aliases.
+    pub(crate) in_join_with_aliases: bool,
     /// Whether the clause being bound is evaluated after GROUP BY.
     pub(crate) follows_group_by: bool,
     /// The columns of CQL tables that subqueries in such clauses use. A subquery can use only a grouping key that is a plain
@@ -119,6 +121,8 @@ pub(crate) struct Level {
     /// Whether an aggregate's arguments are being bound.
     pub(crate) in_aggregate: bool,
     pub(crate) in_window: bool,
+    /// Whether the FROM clause is being bound.
+    pub(crate) in_from: bool,
     /// For `old` and `new` in RETURNING, an expression that is NULL if that row does not exist.
     pub(crate) version_marks: Vec<(Arc<str>, Expr)>,
     /// The target of the MERGE whose RETURNING list is being bound.

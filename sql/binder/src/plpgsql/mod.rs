@@ -15,6 +15,8 @@ mod compile_loops;
 mod compile_sql;
 mod shape;
 
+use std::borrow::Cow;
+
 use cairn_sql_catalog::routine::Routine;
 use cairn_sql_parser::plpgsql::{Direction, Indirection, VariableConflict, parse_block};
 use cairn_sql_parser::position::strip;
@@ -427,6 +429,15 @@ pub enum Destination {
     /// CALL: this variable receives a row with one field per argument, of type `void` for an input argument. The
     /// list tells which arguments are variables.
     Arguments(VariableId, Vec<bool>),
+}
+
+/// Returns the text to parse for a routine's body. `plain_escapes` means that `standard_conforming_strings` is off.
+#[doc(hidden)]
+pub fn body_text(routine: &Routine, plain_escapes: bool) -> Result<Cow<'_, str>, SqlError> {
+    match plain_escapes && routine.standard_body.is_none() && !routine.is_built_in() {
+        true => cairn_sql_parser::with_escapes(&routine.body).map_err(strip),
+        false => Ok(Cow::Borrowed(&routine.body)),
+    }
 }
 
 /// Validates a routine's body without resolving the names in its SQL, as CREATE FUNCTION does.

@@ -90,7 +90,15 @@ impl Call<'_> {
             }
             _ => true,
         });
-        path.filter_map(|oid| self.catalog.schema_by_oid(*oid)).map(|schema| schema.name.clone()).collect()
+        let mut schemas: Vec<Arc<str>> =
+            path.filter_map(|oid| self.catalog.schema_by_oid(*oid)).map(|schema| schema.name.clone()).collect();
+        // New objects would go to the temporary schema, although it does not exist yet.
+        let temporary = Oid::temporary_schema(self.facts.process);
+        if written.first().is_some_and(|first| first == "pg_temp") && !self.facts.search_path.contains(&temporary) {
+            let at = usize::from(implicit && !named("pg_catalog")).min(schemas.len());
+            schemas.insert(at, temporary.temporary_schema_name().into());
+        }
+        schemas
     }
 
     fn names(&self, names: Vec<Arc<str>>) -> Datum {

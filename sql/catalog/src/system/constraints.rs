@@ -49,6 +49,10 @@ pub(super) fn constraints(catalog: &Catalog) -> Vec<Vec<Datum>> {
         for key in &table.foreign_keys {
             rows.push(describe_constraint(catalog, table, Ok(key.oid), foreign(catalog, table, key)).done());
         }
+        for (key, parent) in super::referenced_partitions::of_table(catalog, table) {
+            let row = foreign(catalog, table, &key).set("conparentid", parent).set("conislocal", false);
+            rows.push(row.set("coninhcount", 1).set("connoinherit", false).done());
+        }
         for own in table.triggers.iter().filter_map(|trigger| trigger.constraint.as_ref()) {
             rows.push(deferral(constraint(table, Oid(own.oid), &own.name, "t"), own.deferral()).done());
         }
@@ -105,6 +109,7 @@ fn foreign(catalog: &Catalog, table: &Table, key: &ForeignKey) -> Row {
     let own = types(table, &key.columns);
     let target = catalog.table(key.target).map(|target| types(target, &key.target_columns)).unwrap_or_default();
     deferral(constraint(table, key.oid, &key.name, "f"), key.deferral)
+        .set("connoinherit", !table.is_partitioned())
         .set("conpfeqop", equality_operators(&target, &own))
         .set("conppeqop", equality_operators(&target, &target))
         .set("conffeqop", equality_operators(&own, &own))
@@ -123,10 +128,9 @@ fn foreign(catalog: &Catalog, table: &Table, key: &ForeignKey) -> Row {
 pub(super) fn target_index(catalog: &Catalog, key: &ForeignKey) -> Oid {
     let Some(target) = catalog.table(key.target) else { return Oid(0) };
     match &target.key {
-        TableKey::Primary { oid, columns, .. } if *columns == key.target_columns => *oid,
+        TableKey::Primary { oid, columns, .. } if key.references(columns) => *oid,
         _ => {
-            let covers =
-                |index: &&std::sync::Arc<Index>| index.key().is_some_and(|key_of| key_of == key.target_columns);
+            let covers = |index: &&std::sync::Arc<Index>| index.key().is_some_and(|key_of| key.references(&key_of));
             let index = target.indexes.iter().find(covers);
             index.map_or(Oid(0), |index| index.oid)
         }

@@ -9,7 +9,7 @@
 //! view's rule -> the view (i), the relations and columns that the view reads or names (n)
 //! policy      -> its table (a), the columns, relations, functions and types that it uses (n)
 //! row type    -> its table or view (i)
-//! trigger     -> its table (a), its columns and function (n)
+//! trigger     -> its table (a), its columns and function (n); an internal one -> its constraint (i)
 //! partition   -> its parent (a); its indexes and constraints -> the parent's (P), the partition (S)
 //! relation, type, function, statistics object -> its schema (n)
 //! default, constraint, index, view's rule, domain, function -> the user-defined functions it calls (n)
@@ -130,7 +130,11 @@ impl Rows {
                 routine.required_routines().into_iter().filter(|oid| catalog.routine(*oid).is_some()),
             );
             for named in routine.required_relations().into_iter().filter(|oid| *oid >= Oid::FIRST_USER) {
-                self.add(dependent, relation(named), "n");
+                let read = catalog.relation_by_oid(named).filter(|_| routine.standard_body.is_some());
+                match read.map(|read| columns_read(read, &routine.body)).unwrap_or_default().as_slice() {
+                    [] => self.add(dependent, relation(named), "n"),
+                    columns => columns.iter().for_each(|(at, _)| self.add(dependent, column(named, *at), "n")),
+                }
             }
         }
     }
@@ -189,6 +193,9 @@ impl Rows {
     }
 
     fn triggers(&mut self, catalog: &Catalog) {
+        for own in catalog.tables().flat_map(|table| super::internal_triggers::of_table(catalog, table)) {
+            self.add((class::TRIGGER, own.oid(), 0), (class::CONSTRAINT, own.constraint, 0), "i");
+        }
         for table in catalog.relations_with_triggers() {
             for trigger in &table.triggers {
                 let dependent = (class::TRIGGER, trigger.oid(), 0);
@@ -281,9 +288,6 @@ impl Rows {
         for check in &table.checks {
             constraint(check.oid, &check_text::columns(table, check));
         }
-        for key in &table.foreign_keys {
-            constraint(key.oid, &key.columns);
-        }
         // As in PostgreSQL, a check depends on its columns twice: automatically, and through its expression.
         for check in &table.checks {
             for at in check_text::columns(table, check) {
@@ -300,8 +304,12 @@ impl Rows {
         for index in &table.indexes {
             let named = table.live_columns().filter(|(_, own)| index.texts().any(|text| uses(text, &own.name)));
             named.for_each(|(at, _)| self.add(relation(index.oid), column(table.oid, at), "a"));
-            let columns =
-                index.columns.iter().filter_map(|column| column.column()).chain(index.include.iter().copied());
+            let columns: BTreeSet<usize> = index
+                .columns
+                .iter()
+                .filter_map(|column| column.column())
+                .chain(index.include.iter().copied())
+                .collect();
             let (dependent, kind) = match index.constraint {
                 Some(constraint) => {
                     self.add(relation(index.oid), (class::CONSTRAINT, constraint, 0), "i");
@@ -309,11 +317,27 @@ impl Rows {
                 }
                 None => (relation(index.oid), "a"),
             };
-            columns.for_each(|at| self.add(dependent, column(table.oid, at), kind));
+            if columns.is_empty() {
+                self.add(dependent, relation(table.oid), kind);
+            }
+            columns.into_iter().for_each(|at| self.add(dependent, column(table.oid, at), kind));
             self.routines(relation(index.oid), index.called_routines());
         }
-        for key in &table.foreign_keys {
+        self.foreign_keys(catalog, table);
+    }
+
+    fn foreign_keys(&mut self, catalog: &Catalog, table: &Table) {
+        let derived = super::referenced_partitions::of_table(catalog, table);
+        for (key, parent) in &derived {
+            self.add((class::CONSTRAINT, key.oid, 0), (class::CONSTRAINT, *parent, 0), "i");
+        }
+        for key in table.foreign_keys.iter().chain(derived.iter().map(|(key, _)| key)) {
             let dependent = (class::CONSTRAINT, key.oid, 0);
+            if let Some(parent) = table.parent_object(key.oid) {
+                self.add(dependent, (class::CONSTRAINT, parent, 0), "P");
+                self.add(dependent, relation(table.oid), "S");
+            }
+            key.columns.iter().for_each(|at| self.add(dependent, column(table.oid, *at), "a"));
             key.target_columns.iter().for_each(|at| self.add(dependent, column(key.target, *at), "n"));
             self.add(dependent, relation(target_index(catalog, key)), "n");
         }
@@ -335,11 +359,13 @@ impl Rows {
         for table in by_key.filter_map(|read| catalog.table(read.oid)) {
             if let TableKey::Primary { oid, .. } = &table.key {
                 self.add(rule, (class::CONSTRAINT, primary_constraint(*oid), 0), "n");
+            } else if let Some(oid) = table.indexes.iter().find_map(|own| own.constraint.filter(|_| own.primary)) {
+                self.add(rule, (class::CONSTRAINT, oid, 0), "n");
             }
         }
         let mut whole = regclass_constants(catalog, view);
         for read in read_by(catalog, view) {
-            match columns_read(&read, view).as_slice() {
+            match columns_read(&read, &view.query).as_slice() {
                 [] => whole.extend([read.identity().2]),
                 columns => columns.iter().for_each(|(at, _)| self.add(rule, column(read.identity().2, *at), "n")),
             }
@@ -438,12 +464,12 @@ pub(super) fn read_by(catalog: &Catalog, view: &View) -> Vec<Relation> {
     found
 }
 
-/// Returns the position and name of each column of a relation whose name occurs in the view's text.
-pub(super) fn columns_read(read: &Relation, view: &View) -> Vec<(usize, String)> {
+/// Returns the position and name of each column of a relation whose name occurs in stored SQL.
+pub(super) fn columns_read(read: &Relation, text: &str) -> Vec<(usize, String)> {
     let columns: Vec<(usize, String)> = match read {
         Relation::Table(table) => table.live_columns().map(|(at, column)| (at, column.name.to_string())).collect(),
         Relation::View(view) => view.columns.iter().map(|(name, _)| name.to_string()).enumerate().collect(),
         _ => Vec::new(),
     };
-    columns.into_iter().filter(|(_, name)| uses(&view.query, name)).collect()
+    columns.into_iter().filter(|(_, name)| uses(text, name)).collect()
 }

@@ -469,8 +469,8 @@ pub(super) fn referential_constraints(catalog: &Catalog, facts: &Facts) -> Vec<V
         }
         let target = catalog.table(key.target)?;
         let unique = constraints_of(target).into_iter().find(|own| match own {
-            Constraint::Primary(_, columns) => **columns == *key.target_columns,
-            Constraint::Unique(index) => index.key().is_some_and(|columns| columns == key.target_columns),
+            Constraint::Primary(_, columns) => key.references(columns),
+            Constraint::Unique(index) => index.key().is_some_and(|columns| key.references(&columns)),
             _ => false,
         });
         let row = Row::of(&c::INFO_REFERENTIAL_CONSTRAINTS)
@@ -527,13 +527,23 @@ pub(super) fn views(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
                 .set("table_name", &*view.name)
                 .set("view_definition", format!(" {};", catalog.shown_text(&view.query, &facts.search_path)))
                 .set("check_option", check_option(view))
-                .set("is_updatable", yes(view.writable.is_some()))
-                .set("is_insertable_into", yes(view.writable.is_some()))
+                .set("is_updatable", yes(is_writable(relation)))
+                .set("is_insertable_into", yes(is_writable(relation)))
                 .set("is_trigger_updatable", yes(view.has_instead_trigger(Event::Update)))
                 .set("is_trigger_deletable", yes(view.has_instead_trigger(Event::Delete)))
                 .set("is_trigger_insertable_into", yes(view.has_instead_trigger(Event::Insert)))
                 .done(),
         ),
+        Relation::System(view) if view.view => {
+            let row = Row::of(&c::INFO_VIEWS)
+                .set("table_catalog", &*facts.database)
+                .set("table_schema", schema_name(catalog, view.schema))
+                .set("table_name", view.name)
+                .set("view_definition", crate::functions::routine::system_view(view))
+                .set("check_option", "NONE");
+            let flags = c::INFO_VIEWS.columns.iter().filter(|(name, _)| name.starts_with("is_"));
+            Some(flags.fold(row, |row, (name, _)| row.set(name, "NO")).done())
+        }
         _ => None,
     });
     rows.collect()
@@ -542,7 +552,7 @@ pub(super) fn views(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
 /// Returns whether rows can be inserted into a relation.
 fn is_writable(relation: &Relation) -> bool {
     match relation {
-        Relation::View(view) => view.writable.is_some(),
+        Relation::View(view) => view.writable.as_ref().is_some_and(|columns| !columns.is_empty()),
         relation => matches!(relation, Relation::Table(_)),
     }
 }

@@ -397,6 +397,9 @@ impl DdlContext<'_> {
         }
         let unique = table.indexes.iter().find(|index| index.constraint.is_some() && *index.name == *name).cloned();
         if let Some(index) = unique {
+            if index.primary {
+                self.drop_views_by_key(table, name, cascade)?;
+            }
             let columns = index.plain_columns().unwrap_or_default();
             self.drop_references(table, name, &columns, cascade)?;
             let mut changed = (*self.table(table.oid)?).clone();
@@ -440,7 +443,9 @@ impl DdlContext<'_> {
         for (other, oid) in &table.referenced_by {
             let other = self.table(*other)?;
             let Some(key) = other.foreign_keys.iter().find(|key| key.oid == *oid) else { continue };
-            if key.target_columns != columns {
+            let indexes = table.indexes.iter().filter(|own| own.key().is_some_and(|own| key.references(&own)));
+            let is_only_key = indexes.count() + usize::from(key.references(table.primary_key())) == 1;
+            if key.target_columns != columns && !(key.references(columns) && is_only_key && !self.is_participant) {
                 continue;
             }
             if !cascade {

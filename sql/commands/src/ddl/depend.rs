@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use cairn_sql_binder::relations_named;
 use cairn_sql_catalog::inheritance::children;
-use cairn_sql_catalog::schema::{Relation, Sequence, Table, View};
+use cairn_sql_catalog::schema::{Index, Relation, Sequence, Table, View};
 use cairn_sql_catalog::{Catalog, Oid, check_text};
 use cairn_sql_exec::plan::prepare;
 use cairn_sql_short::Stop;
@@ -249,6 +249,10 @@ impl DdlContext<'_> {
                     self.defaults_on(sequence, &all, found);
                     self.views_on(*oid, &all, found);
                 }
+                // A coordinator replaces an index by dropping it first, and drops foreign keys explicitly.
+                Some(Relation::Index(table, index)) if index.constraint.is_none() && !self.is_participant => {
+                    add_keys_on_index(self, table, index, &all, found)
+                }
                 Some(Relation::System(_)) => self.views_on(*oid, &all, found),
                 _ => {}
             }
@@ -288,7 +292,7 @@ impl DdlContext<'_> {
         self.add_triggers(before, &object, &mut found, |trigger| trigger.uses(before, column));
         self.add_column_policies(before, column, &object, &mut found);
         super::publication::add_column_dependents(self, before, column, &object, &mut found);
-        for view in self.views_reading(before.oid) {
+        for view in super::views::views_near_column(self, before, column) {
             if (!self.binds(&view) || view_uses(self, &view, before.oid, column)) && !found.has_view(view.oid) {
                 found.push(Dependent::View(view.oid), self.describe_relation(view.oid), &object);
                 self.views_on(view.oid, &BTreeSet::new(), &mut found);
@@ -487,4 +491,26 @@ pub(crate) fn check_not_identity(catalog: &Catalog, sequence: &Sequence, shown: 
     Err(Stop::Error(
         SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message).hint(format!("You can drop {whole} instead.")),
     ))
+}
+
+/// Adds the foreign keys for which only dropped indexes make the referenced columns unique.
+fn add_keys_on_index(
+    ddl: &DdlContext<'_>,
+    table: &Table,
+    index: &Index,
+    dropped: &BTreeSet<Oid>,
+    found: &mut Dependents,
+) {
+    let Some(table) = ddl.catalog().table(table.oid) else { return };
+    for (other, oid) in &table.referenced_by {
+        let key = ddl.catalog().table(*other).and_then(|other| other.foreign_keys.iter().find(|key| key.oid == *oid));
+        let Some(key) = key.filter(|key| !dropped.contains(other) && !key.references(table.primary_key())) else {
+            continue;
+        };
+        let mut usable = table.indexes.iter().filter(|own| own.key().is_some_and(|columns| key.references(&columns)));
+        if usable.next().is_some_and(|first| first.oid == index.oid) && usable.all(|own| dropped.contains(&own.oid)) {
+            let subject = format!("constraint {} on table {}", key.name, ddl.relation_name(*other));
+            found.push(Dependent::ForeignKey(*other, key.oid), subject, &ddl.describe_relation(index.oid));
+        }
+    }
 }

@@ -92,7 +92,7 @@ impl DdlContext<'_> {
         let mut changed = (**table).clone();
         let at = changed.indexes.iter().position(|existing| existing.oid == index);
         let at = at.ok_or_else(|| Stop::Error(SqlError::internal("index is missing from the catalog")))?;
-        if primary && !deferral.is_deferrable() {
+        if primary && !deferral.is_deferrable() && changed.indexes[at].include.is_empty() {
             // Rewrite the table in key order, as if it had been created with this primary key.
             let index = changed.indexes.remove(at);
             self.edit.drop_space(index.space).map_err(stop_from_catalog_error)?;
@@ -112,7 +112,7 @@ impl DdlContext<'_> {
         }
         let constraint = self.edit.new_oid().map_err(stop_from_catalog_error)?;
         let index = Arc::make_mut(&mut changed.indexes[at]);
-        (index.name, index.constraint) = (name.into(), Some(constraint));
+        (index.name, index.constraint, index.primary) = (name.into(), Some(constraint), primary);
         self.edit.put_table(changed).map_err(stop_from_catalog_error).map(drop)
     }
 

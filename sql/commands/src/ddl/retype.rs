@@ -12,7 +12,7 @@ use cairn_sql_short::ddl::{NewValues, Task};
 use cairn_sql_types::resolve::operator;
 use cairn_sql_types::{SqlError, SqlState, TypeId};
 
-use crate::ddl::views::{routine_uses, view_uses};
+use crate::ddl::views::{routine_uses, view_uses, views_near_column};
 use crate::ddl::{DdlContext, stop_from_catalog_error};
 
 impl DdlContext<'_> {
@@ -25,6 +25,9 @@ impl DdlContext<'_> {
         sequences: &[Sequence],
     ) -> Result<(), Stop> {
         for new in columns {
+            if !new.keeps || new.ty.id != table.columns[new.column].ty.id {
+                self.check_row_type_unused(table)?;
+            }
             self.check_no_view_uses(table, new.column)?;
             self.check_no_policy_uses(table, new.column)?;
         }
@@ -96,7 +99,7 @@ impl DdlContext<'_> {
             let error = SqlError::unsupported_message("cannot alter type of a column used by a function or procedure");
             return Err(error.detail(format!("{routine} depends on column \"{name}\"")).into());
         }
-        let views = self.views_reading(table.oid);
+        let views = views_near_column(self, table, column);
         if views.is_empty() {
             return Ok(());
         }

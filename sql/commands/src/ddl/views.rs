@@ -10,7 +10,9 @@ use cairn_sql_catalog::schema::{Materialized, Relation, Table, TableKind, View};
 use cairn_sql_catalog::{Oid, check_text};
 use cairn_sql_exec::plan::prepare;
 use cairn_sql_short::Stop;
+use cairn_sql_types::TypeId;
 use cairn_sql_types::functions::quote_ident;
+use cairn_sql_types::user::is_named;
 
 use crate::ddl::{DdlContext, stop_from_catalog_error};
 
@@ -115,6 +117,22 @@ fn old_regclass_literal(ddl: &DdlContext<'_>, relation: Oid) -> Option<String> {
 
 pub(crate) fn binder_before<'a>(ddl: &'a DdlContext<'_>) -> Binder<'a> {
     Binder::new(ddl.before, ddl.bind, ddl.eval, Vec::new())
+}
+
+/// Returns the views that may use a column: those that read its table, and those that may select it from a value of the
+/// table's row type.
+pub(crate) fn views_near_column(ddl: &DdlContext<'_>, table: &Table, column: usize) -> Vec<Arc<View>> {
+    let (catalog, ty, mut views) = (ddl.catalog(), table.row_type(), ddl.views_reading(table.oid));
+    let is_returned = catalog.routines().any(|routine| catalog.holds(TypeId(routine.result), ty));
+    for view in catalog.stored_queries().filter(|view| is_returned || is_named(&view.query, ty)) {
+        if view.query.contains(&*table.columns[column].name.replace('"', "\"\""))
+            && views.iter().all(|known| known.oid != view.oid)
+            && binder_before(ddl).selects_fields_of(view, ty)
+        {
+            views.push(view.clone());
+        }
+    }
+    views
 }
 
 /// Returns whether a view refers to a column, even if its text could also be bound without that column.

@@ -279,8 +279,9 @@ pub async fn commit_transaction(backend: &mut Backend, client: &mut impl Client)
     if backend.audit.needs_outcome {
         return Box::pin(audit::commit(backend, client)).await;
     }
-    if has_deferred_triggers(backend)
-        && let Err(error) = Box::pin(fire_before_commit(backend, client)).await
+    if (has_deferred_triggers(backend)
+        || matches!(backend.state, TransactionState::Block(_)) && backend.dispatcher.has_new_holdable_cursor(backend))
+        && let Err(error) = Box::pin(run_deferred_calls(backend, client)).await
     {
         abort_transaction(backend, client);
         return Err(error);
@@ -300,6 +301,20 @@ pub async fn commit_transaction(backend: &mut Backend, client: &mut impl Client)
     match backend.core.has_remote_tiers() {
         true => backend.remote.commit_with_participants(backend, ClientRef::new(client)).await,
         false => commit_local(backend, client).await,
+    }
+}
+
+/// Fires deferred triggers and completes the cursors WITH HOLD. Each can add work for the other.
+async fn run_deferred_calls(backend: &mut Backend, client: &mut impl Client) -> Result<(), SqlError> {
+    loop {
+        if has_deferred_triggers(backend) {
+            fire_before_commit(backend, client).await?;
+        }
+        match backend.dispatcher.persist_cursor(backend, ClientRef::new(client)).await {
+            Ok(true) => {}
+            Ok(false) => return Ok(()),
+            Err(failure) => return Err(redact(backend, None, failure).into()),
+        }
     }
 }
 

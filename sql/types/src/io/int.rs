@@ -78,6 +78,19 @@ pub fn oid(text: &str, type_name: &str) -> Result<u32, SqlError> {
     }
 }
 
+/// Parses a transaction or command ID like C's `strtoul`: `0x` starts a hexadecimal number and `0` an octal one, and a
+/// negative number wraps around.
+pub(crate) fn transaction_id(text: &str) -> Option<u64> {
+    let text = text.trim_ascii();
+    let digits = text.strip_prefix('-').unwrap_or(text);
+    let value = match digits.as_bytes() {
+        [b'0', b'x' | b'X', ..] => u64::from_str_radix(&digits[2..], 16),
+        [b'0', ..] => u64::from_str_radix(digits, 8),
+        _ => digits.parse(),
+    };
+    value.ok().map(|value| if digits.len() < text.len() { value.wrapping_neg() } else { value })
+}
+
 /// Appends an integer's decimal digits without a temporary allocation.
 pub fn print(value: i64, out: &mut Vec<u8>) {
     const DIGITS_MAX: usize = 20;

@@ -28,6 +28,7 @@ pub fn input(context: &EvalContext<'_>, ty: impl Into<Type>, text: &str) -> Resu
         TypeId::FLOAT8 => Datum::Float8(float::float8(text)?),
         TypeId::NUMERIC => Datum::Numeric(Numeric::parse(text)?),
         TypeId::OID => Datum::Oid(int::oid(text, "oid")?),
+        TypeId::XID | TypeId::CID if let Some(id) = int::transaction_id(text) => Datum::Oid(id as u32),
         TypeId::XID => Datum::Oid(int::oid(text, "xid")?),
         TypeId::CID => Datum::Oid(int::oid(text, "cid")?),
         _ if ty.id.is_oid_alias() => Datum::Oid(oid_alias(context, ty.id, text)?),

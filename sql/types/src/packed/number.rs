@@ -19,6 +19,9 @@ pub(super) fn parse_lsn(text: &str) -> Result<u64, SqlError> {
 }
 
 pub(super) fn parse_xid8(text: &str) -> Result<u64, SqlError> {
+    if let Some(id) = crate::io::int::transaction_id(text) {
+        return Ok(id);
+    }
     let digits = text.trim_matches(|c: char| c.is_ascii_whitespace());
     if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err(invalid_syntax("xid8", text));

@@ -13,7 +13,8 @@ use crate::bind::ddl::grant::resolve_role;
 
 pub(super) fn authorize_publication(binder: &Binder<'_>, statement: &PublicationStatement) -> Checked {
     let superuser_only = |what: &str| Err(insufficient_privilege(format!("must be superuser to {what}")));
-    let existing = cairn_sql_catalog::publication::named(binder.catalog, &statement.name.text).ok().map(|own| {
+    let publication = cairn_sql_catalog::publication::named(binder.catalog, &statement.name.text).ok();
+    let existing = publication.as_ref().map(|own| {
         let owner = binder.catalog.owner(class::PUBLICATION, Oid(own.oid));
         Object { kind: "publication", name: own.name.clone(), owner, schema: None }
     });
@@ -40,7 +41,20 @@ pub(super) fn authorize_publication(binder: &Binder<'_>, statement: &Publication
             require_change(binder, existing.as_ref(), Change::SetOwner(owner))?;
             let owner = binder.identity_of(resolve_role(binder, owner)?);
             let held = binder.catalog.held_on_database(&binder.settings.shared, &owner, Privileges::CREATE).0;
-            return if held.is_empty() { Err(privilege_denied("database", &binder.settings.database)) } else { Ok(()) };
+            if held.is_empty() {
+                return Err(privilege_denied("database", &binder.settings.database));
+            }
+            let kind = match publication
+                .filter(|_| !owner.superuser && existing.as_ref().is_some_and(|own| own.owner != owner.role))
+            {
+                Some(own) if own.all_tables => "FOR ALL TABLES",
+                Some(own) if !own.schemas.is_empty() => "FOR TABLES IN SCHEMA",
+                _ => return Ok(()),
+            };
+            let message = format!("permission denied to change owner of publication \"{}\"", statement.name.text);
+            return Err(
+                insufficient_privilege(message).hint(format!("The owner of a {kind} publication must be a superuser."))
+            );
         }
     };
     statement.objects.iter().try_for_each(|object| match object {

@@ -53,17 +53,7 @@ pub(super) fn add_type_change(
         let message = format!("column \"{}\" has pseudo-type {}", column.text, type_name(ty.id));
         return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
     }
-    let has_row_key = |own: &&std::sync::Arc<cairn_sql_catalog::schema::Table>| {
-        let keys = own.indexes.iter().flat_map(|index| &index.columns);
-        keys.chain(own.partition_key().into_iter().flat_map(|key| &key.columns))
-            .any(|key| key.column().is_none() && key.ty(own).id == table.row_type())
-    };
-    if let Some(user) = binder.catalog.tables().find(has_row_key) {
-        let (name, user) = (&table.name, &user.name);
-        return Err(SqlError::unsupported_message(format!(
-            "cannot alter table \"{name}\" because a key of \"{user}\" uses its row type"
-        )));
-    }
+    check_no_key_of_type(binder, "table", &table.name, table.row_type())?;
     let definition = &table.columns[index];
     if definition.generated && using.is_some() {
         let message = "cannot specify USING when altering type of generated column";
@@ -96,6 +86,20 @@ pub(super) fn add_type_change(
     known.notes = ColumnNotes { collation, storage: None, compression: None, ..std::mem::take(&mut known.notes) };
     let notes = known.notes.clone();
     altered.retyped.push(NewType { column: index, ty, value, keeps, notes });
+    Ok(())
+}
+
+/// Raises 0A000 if an expression in an index or partition key has a composite type whose fields are about to change.
+pub(super) fn check_no_key_of_type(binder: &Binder<'_>, kind: &str, name: &str, ty: TypeId) -> Result<(), SqlError> {
+    for table in binder.catalog.tables() {
+        let indexed = table.indexes.iter().flat_map(|index| &index.columns);
+        let mut keys = indexed.chain(table.partition_key().into_iter().flat_map(|key| &key.columns));
+        if keys.any(|key| key.column().is_none() && key.ty(table).id == ty) {
+            let message =
+                format!("cannot alter {kind} \"{name}\" because a key of \"{}\" uses its row type", table.name);
+            return Err(SqlError::unsupported_message(message));
+        }
+    }
     Ok(())
 }
 

@@ -148,8 +148,11 @@ pub(super) fn alter_table(
             bound.push(retyped);
         }
     }
-    let gets_key = |action: &AlterTable| {
-        matches!(action, AlterTable::AddPrimaryKey { .. } | AlterTable::AddKeyUsing { primary: true, .. })
+    let gets_key = |action: &AlterTable| match action {
+        AlterTable::AddKeyUsing { primary: true, index, .. } => {
+            table.indexes.iter().any(|own| own.oid == *index && own.include.is_empty())
+        }
+        action => matches!(action, AlterTable::AddPrimaryKey { .. }),
     };
     if bound.iter().any(gets_key) && is_sharded_once_keyed(binder, &table)? {
         bound.push(AlterTable::SpreadByKey);
@@ -459,7 +462,13 @@ fn add_constraint(
         constraint.kind,
         ConstraintKind::PrimaryKey(_) | ConstraintKind::Unique(_) | ConstraintKind::Exclude(_)
     );
-    if let Some(name) = constraint.name.as_ref().filter(|_| !is_key) {
+    // A conflict between the names of two keys is reported for their indexes.
+    let needs_check = |name: &&Name| {
+        !is_key
+            || table.checks.iter().any(|own| *own.name == *name.text)
+            || table.foreign_keys.iter().any(|own| *own.name == *name.text)
+    };
+    if let Some(name) = constraint.name.as_ref().filter(needs_check) {
         let merges = matches!(constraint.kind, ConstraintKind::Check(_))
             && !inheritance::check_origin(binder.catalog, &table, &name.text).1;
         if !merges && altered.used_names.constraints.iter().any(|known| **known == *name.text) {
@@ -470,7 +479,8 @@ fn add_constraint(
     }
     match &constraint.kind {
         ConstraintKind::PrimaryKey(names) => {
-            if altered.keys.all.iter().any(|key| key.primary) {
+            let is_adopted = |action: &AlterTable| matches!(action, AlterTable::AddKeyUsing { primary: true, .. });
+            if altered.keys.all.iter().any(|key| key.primary) || bound.iter().any(is_adopted) {
                 let message = format!("multiple primary keys for table \"{}\" are not allowed", table.name);
                 return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
             }

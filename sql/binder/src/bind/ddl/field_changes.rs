@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::policy::PolicyCondition;
-use cairn_sql_catalog::schema::{Oid, Table, ViewSource};
+use cairn_sql_catalog::schema::{Oid, Table, View, ViewSource};
 use cairn_sql_parser::grammar::parse_expression;
 use cairn_sql_parser::lexer::token::TokenKind;
 use cairn_sql_types::functions::quote_ident;
@@ -106,6 +106,14 @@ fn attributes(before: &Catalog, after: &Catalog, ty: TypeId) -> Option<(Columns,
 }
 
 impl Binder<'_> {
+    /// Returns whether a view selects a field of a composite type, or has a function of that type in FROM.
+    #[doc(hidden)]
+    pub fn selects_fields_of(mut self, view: &View, ty: TypeId) -> bool {
+        view.source.as_ref().is_some_and(|source| self.analyze_view(source).is_ok())
+            && (self.references.fields.iter().any(|(_, of)| *of == ty)
+                || self.references.functions.iter().any(|item| item.ty == ty))
+    }
+
     /// Returns the text that has the same meaning after the changes. Returns `None` if it needs no edit or is invalid.
     #[doc(hidden)]
     pub fn after_field_changes(mut self, stored: StoredText<'_>, changes: &FieldChanges) -> Option<String> {

@@ -93,7 +93,9 @@ pub(super) fn bind_key_using_index(
     if found.predicate.is_some() {
         return not_usable(format!("\"{name}\" is a partial index"));
     }
-    let unusual = |column: &IndexColumn| column.descending || column.nulls_first || column.class.is_some();
+    let unusual = |column: &IndexColumn| {
+        column.descending || column.nulls_first || column.class.is_some() || column.collation.is_some()
+    };
     if let Some(at) = found.columns.iter().position(unusual) {
         let message = format!("index \"{name}\" column number {} does not have default sorting behavior", at + 1);
         return not_usable(message);

@@ -17,7 +17,7 @@ use super::field_changes::FieldChanges;
 use super::routine::INVALID;
 use crate::BindSettings;
 use crate::bind::references::{ColumnSource, Meaning, References};
-use crate::bind::routine::body::{enter_new_body, missing_result_error, return_result};
+use crate::bind::routine::body::{enter_new_body, missing_result_error, return_result, text_to_bind};
 use crate::bind::stored_text::{apply_rewrites, token_end};
 use crate::bind::{Binder, bind_statement};
 use crate::dependencies::{Renamer, current_columns};
@@ -28,6 +28,7 @@ use cairn_sql_parser::lexer::token::Pos;
 
 /// Validates a quoted body. A PL/pgSQL body, or one whose types depend on the call, is only parsed.
 pub(super) fn check_body(binder: &Binder<'_>, routine: &Routine) -> Result<(), SqlError> {
+    let routine = &Routine { body: text_to_bind(binder, routine)?.into_owned(), ..routine.clone() };
     if routine.language == Language::Plpgsql {
         return crate::plpgsql::check_body(routine);
     }

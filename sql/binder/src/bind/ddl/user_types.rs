@@ -270,6 +270,7 @@ fn alter_attributes(
 
 /// Raises 0A000 `cannot alter type "c" because column "t.x" uses it`.
 fn check_unused(binder: &Binder<'_>, ty: &UserType) -> Result<(), SqlError> {
+    super::alter_column_type::check_no_key_of_type(binder, "type", &ty.name, ty.id)?;
     let Some((table, column)) = binder.catalog.holder_of(ty.id) else { return Ok(()) };
     let message =
         format!("cannot alter type \"{}\" because column \"{}.{}\" uses it", ty.name, table.name, column.name);

@@ -11,7 +11,7 @@ use cairn_sql_types::{SqlError, SqlState, Type};
 use super::create_table::{check_writable_schema, relation_creation_schema, table_from_query};
 use super::placement::is_remote_tier;
 use crate::bind::access::check_type_usage;
-use crate::bind::dml::updatable_view::writable_columns;
+use crate::bind::dml::updatable_view::{NO_UPDATABLE_COLUMNS, writable_columns};
 use crate::bind::expr::collation::indeterminate_collation;
 use crate::bind::from::view::bind_view_query;
 use crate::bind::namespace::{resolve_table, wrong_relation_kind};
@@ -80,13 +80,22 @@ pub(super) fn create_view(binder: &mut Binder<'_>, syntax: &CreateViewSyntax) ->
         source: Some(source),
         options,
         defaults: Vec::new(),
-        writable: writable.ok().filter(|columns| !columns.is_empty()),
+        writable: writable.unwrap_or_else(|why| (why == NO_UPDATABLE_COLUMNS).then(Vec::new)),
         triggers: Vec::new(),
     };
     let replaces = match binder.catalog.relation(schema, name.last()) {
         None => None,
         Some(Relation::View(old)) if *or_replace => {
             check_replacement(old, &view)?;
+            if view.columns.len() > old.columns.len()
+                && let Some((table, _)) = binder.catalog.holder_of(old.as_table().row_type())
+            {
+                let what = format!(
+                    "adding a column to view \"{}\" while table \"{}\" uses its row type",
+                    old.name, table.name
+                );
+                return Err(SqlError::unsupported(what));
+            }
             Some(old.oid)
         }
         Some(_) if *or_replace => return Err(wrong_relation_kind("view", name)),

@@ -62,6 +62,10 @@ pub(crate) fn place_aggregate(
     let owner = aggregate_level(binder, &aggregate_call);
     let clause = if owner == here { Some(binder.clause) } else { binder.levels[owner].clause };
     check_aggregate_allowed(clause.unwrap_or(binder.clause), pos)?;
+    if binder.levels[owner].in_from {
+        let message = "aggregate functions are not allowed in FROM clause of their own query level";
+        return Err(error_at(SqlState::GROUPING_ERROR, message, pos));
+    }
     let aggregates = &mut binder.levels[owner].aggregates;
     let known = aggregates.iter().position(|other| same_aggregate(other, &aggregate_call));
     let index = known.unwrap_or_else(|| {

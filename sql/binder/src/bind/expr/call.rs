@@ -183,6 +183,15 @@ pub(crate) fn bind_plain_call(
     let types: Vec<TypeId> = args.iter().map(LocatedExpr::ty).collect();
     // As an overload, `age(xid)` would make calls with an untyped argument ambiguous.
     let name = if name == "age" && types == [TypeId::XID] { "mxid_age" } else { name };
+    if matches!(name, "to_json" | "to_jsonb")
+        && call.args.iter().zip(&args).any(|(written, arg)| {
+            matches!(written.value.kind, cairn_sql_parser::ast::ExprKind::Column(_))
+                && is_anyarray_column(binder, &arg.expr)
+        })
+    {
+        return Err(SqlError::unsupported(format!("{name}() of a column of type anyarray"))
+            .hint("Cast it to text, and then to an array type."));
+    }
     if name == "pg_typeof" && is_untyped_constant(binder, &args) {
         return Ok(Expr::Const(Datum::Oid(TypeId::UNKNOWN.0), Type::plain(TypeId::REGTYPE)));
     }
@@ -365,8 +374,13 @@ pub(super) fn bind_system_call(
 
 /// Raises 0A000 if a set-returning function is not allowed at this point.
 pub(crate) fn check_set_returning_allowed(binder: &Binder<'_>, pos: Pos) -> Result<(), SqlError> {
-    if binder.levels.last().is_some_and(|level| level.in_aggregate) || binder.clause == Clause::AggregateArgument {
-        let message = "aggregate function calls cannot contain set-returning function calls";
+    let in_aggregate =
+        binder.levels.last().is_some_and(|level| level.in_aggregate) || binder.clause == Clause::AggregateArgument;
+    let in_window = binder.levels.last().is_some_and(|level| level.in_window)
+        && matches!(binder.clause, Clause::Targets | Clause::OrderBy | Clause::DistinctOn);
+    if in_aggregate || in_window {
+        let kind = if in_aggregate { "aggregate" } else { "window" };
+        let message = format!("{kind} function calls cannot contain set-returning function calls");
         return Err(error_at(SqlState::FEATURE_NOT_SUPPORTED, message, pos)
             .hint("You might be able to move the set-returning function into a LATERAL FROM item."));
     }
@@ -390,4 +404,16 @@ fn qualify_function_in_error(mut error: SqlError, name: &str, types: &[TypeId]) 
         error.fields_mut().message = format!("function pg_catalog.{} does not exist", call_signature(name, types));
     }
     error
+}
+
+/// Returns whether a value is a system column that has type `anyarray` in PostgreSQL, and `text` in Cairn.
+fn is_anyarray_column(binder: &Binder<'_>, value: &Expr) -> bool {
+    let Some((relation, number)) = crate::bind::query::target::source_of(binder, value) else { return false };
+    let Some(cairn_sql_catalog::schema::Relation::System(system)) = binder.catalog.relation_by_oid(relation) else {
+        return false;
+    };
+    matches!(
+        system.columns.get((number - 1) as usize),
+        Some(("attmissingval" | "histogram_bounds" | "most_common_vals", _))
+    )
 }

@@ -32,6 +32,7 @@ pub(super) mod system_columns;
 pub(super) mod user_operator;
 pub(super) mod user_types;
 pub(super) mod window;
+pub(super) mod xmin;
 
 use cairn_sql_types::ty::Collated;
 use cairn_sql_types::{Datum, Numeric, SqlError, SqlState, Type, TypeId};
@@ -120,19 +121,23 @@ fn bind_expr_kind(binder: &mut Binder<'_>, syntax: &ast::Expr) -> Result<Expr, S
         ExprKind::Prefix(op, arg) => bind_prefix_operator(binder, op, arg),
         ExprKind::Binary(op, left, right) => {
             system_columns::reject_transaction_test(binder, [&**left, &**right])?;
-            bind_binary_operator(binder, op, left, right)
+            bind_binary_operator(binder, op, left, right).and_then(xmin::reject_comparison)
         }
         ExprKind::And(args) => Ok(Expr::And(bind_conditions(binder, args, "AND")?)),
         ExprKind::Or(args) => Ok(Expr::Or(bind_conditions(binder, args, "OR")?)),
         ExprKind::Not(arg) => Ok(Expr::Not(Box::new(bind_condition(binder, arg, "NOT")?))),
         ExprKind::IsNull { arg, negated } => bind_null_test(binder, arg, *negated),
         ExprKind::IsBool { arg, value, negated } => bind_boolean_test(binder, arg, *value, *negated),
-        ExprKind::IsDistinct { left, right, negated } => bind_is_distinct(binder, left, right, *negated, pos),
+        ExprKind::IsDistinct { left, right, negated } => {
+            bind_is_distinct(binder, left, right, *negated, pos).and_then(xmin::reject_comparison)
+        }
         ExprKind::Match(matching) => bind_pattern_match(binder, matching, pos),
         ExprKind::Between(between) => bind_between(binder, between, pos),
         ExprKind::InList { arg, list, negated } => bind_in_list(binder, arg, list, *negated, pos),
-        ExprKind::InQuery { arg, query, negated } => bind_in_subquery(binder, arg, query, *negated, pos),
-        ExprKind::Quantified(quantified) => bind_quantified(binder, quantified),
+        ExprKind::InQuery { arg, query, negated } => {
+            bind_in_subquery(binder, arg, query, *negated, pos).and_then(xmin::reject_comparison)
+        }
+        ExprKind::Quantified(quantified) => bind_quantified(binder, quantified).and_then(xmin::reject_comparison),
         ExprKind::Exists(query) => bind_exists(binder, query),
         ExprKind::Scalar(query) => bind_scalar_subquery(binder, query, pos),
         ExprKind::ArrayQuery(query) => bind_array_subquery(binder, query, pos),

@@ -44,6 +44,9 @@ pub(super) fn bind_system_column(
     name: &Name,
     pos: Pos,
 ) -> Result<Expr, SqlError> {
+    if binder.clause == Clause::TriggerCondition {
+        return Err(SqlError::unsupported("a system column in a trigger's WHEN condition").at(pos + 1));
+    }
     binder.flags.numbers_tables |= &*name.text == "tableoid";
     let (_, qualifier) = parts.split_last().expect("a column has a name");
     let (level, item) = match qualifier {

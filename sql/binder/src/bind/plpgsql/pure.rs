@@ -158,7 +158,8 @@ fn bind_routine(binder: &Binder<'_>, routine: &Routine) -> Option<Arc<PureRoutin
     }
     let pure = Arc::new(PureRoutine { config: routine.config.clone(), ..PureRoutine::default() });
     let nesting = PureNesting::enter(binder, routine, Arc::downgrade(&pure), for_definition)?;
-    let program = compile(&parse_block(&routine.body).ok()?, Signature::of(routine)).ok()?;
+    let text = crate::bind::routine::body::text_to_bind(binder, routine).ok()?;
+    let program = compile(&parse_block(&text).ok()?, Signature::of(routine)).ok()?;
     let is_pure = |op: &Op| match op {
         Op::Command(Command::Run(Query::Static(_), Destination::Row(_, false))) => for_definition,
         Op::Command(_) => false,

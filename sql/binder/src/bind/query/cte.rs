@@ -169,7 +169,7 @@ fn bind_recursive_cte(binder: &mut Binder<'_>, item: &ast::Cte) -> Result<Cte, S
     };
     check_recursive(item, left)?;
     let Subquery { query: base, mut outer } = bind_subquery(binder, left, QueryMode::default())?;
-    let columns = named_columns(item, &base.columns)?;
+    let mut columns = named_columns(item, &base.columns)?;
     if item.search.is_some() || item.cycle.is_some() {
         let names: Vec<&str> = columns.iter().map(|(name, _)| &**name).collect();
         return bind_recursive_cte(binder, &expand_search_cycle(item, &names)?);
@@ -192,10 +192,14 @@ fn bind_recursive_cte(binder: &mut Binder<'_>, item: &ast::Cte) -> Result<Cte, S
         let step = step?;
         let known = outer.len();
         outer.extend(step.outer.iter().filter(|column| !outer.contains(column)).copied().collect::<Vec<_>>());
-        if known == outer.len() {
+        let mut is_widened = false;
+        for ((_, ty), column) in columns.iter_mut().zip(&step.query.columns) {
+            is_widened |= widen(ty, column.ty);
+        }
+        if known == outer.len() && !is_widened {
             break step.query;
         }
-        // The recursive term added outer references, which its self-reference must carry. Bind it again.
+        // The recursive term changed the outer references or the types of its self-reference. Bind it again.
         binder.level().ctes.pop();
     };
     if let Body::Select(select) = &step.body
@@ -220,6 +224,19 @@ fn bind_recursive_cte(binder: &mut Binder<'_>, item: &ast::Cte) -> Result<Cte, S
         references: usize::MAX,
         outer,
     })
+}
+
+/// Removes a column's type modifier and domain unless the recursive term has them too, because an assignment trusts them
+/// and skips its checks. Returns whether the type has changed.
+fn widen(ty: &mut Type, recursive: Type) -> bool {
+    let before = (ty.modifier, ty.said.domain);
+    if (ty.id, ty.modifier) != (recursive.id, recursive.modifier) {
+        ty.modifier = -1;
+    }
+    if ty.said.domain != recursive.said.domain {
+        ty.said.domain = None;
+    }
+    before != (ty.modifier, ty.said.domain)
 }
 
 fn close_cte(binder: &mut Binder<'_>, id: CteId) {

@@ -327,7 +327,15 @@ impl GroupRewriter<'_, '_> {
         ty: cairn_sql_types::Type,
     ) -> Result<Option<usize>, SqlError> {
         let Some(table) = self.from.iter().find_map(|item| table_of_rel(item, rel)) else { return Ok(None) };
-        let TableKey::Primary { columns: primary, .. } = &table.key else { return Ok(None) };
+        let primary = match &table.key {
+            TableKey::Primary { columns, .. } => Some(columns.to_vec()),
+            _ => table
+                .indexes
+                .iter()
+                .find(|own| own.primary && !own.deferral.is_deferrable())
+                .and_then(|own| own.plain_columns()),
+        };
+        let Some(primary) = primary else { return Ok(None) };
         let is_key = |key: &Expr, column: usize| matches!(key, Expr::Column(r, c, _) if *r == rel && *c == column);
         let everywhere =
             self.grouping.sets.iter().all(|set| {

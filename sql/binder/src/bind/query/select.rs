@@ -42,7 +42,9 @@ pub(super) fn bind_select(
         return Err(error_at(SqlState::SYNTAX_ERROR, "SELECT ... INTO is not allowed here", into.pos()));
     }
     let place = std::mem::take(&mut binder.row_security.next_select);
+    binder.level().in_from = true;
     let from = bind_from(binder, &select.from)?;
+    binder.level().in_from = false;
     binder.level().window_names = select.windows.clone();
     check_window_names(binder)?;
     binder.level().follows_group_by = !select.group_by.is_empty();
@@ -74,6 +76,7 @@ pub(super) fn bind_select(
     }
     bound.windows = std::mem::take(&mut binder.level().windows);
     bound.targets = targets.into_iter().map(|target| Target { expr: target.expr, hidden: target.hidden }).collect();
+    crate::bind::expr::xmin::reject_grouping(&bound)?;
     rewrite_grouped_exprs(binder, &mut bound, &key_targets)?;
     group_by_keys(binder, &mut bound)?;
     add_presence_columns(binder, &mut bound.from);

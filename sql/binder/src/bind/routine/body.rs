@@ -162,3 +162,16 @@ pub(crate) fn bind_parameter_ref(binder: &mut Binder<'_>, parts: &[Name], pos: P
         row => attribute_of(row, at, &fields[at]),
     }))
 }
+
+/// Returns the text to parse for a routine's body, under its own or the session's `standard_conforming_strings`.
+pub(crate) fn text_to_bind<'r>(
+    binder: &Binder<'_>,
+    routine: &'r Routine,
+) -> Result<std::borrow::Cow<'r, str>, SqlError> {
+    const SETTING: &str = "standard_conforming_strings";
+    let plain_escapes = match routine.config.iter().find(|(name, _)| name == SETTING) {
+        Some((_, value)) => cairn_sql_types::io::parse_bool(value) == Some(false),
+        None => binder.context.host.has_setting(SETTING, "off"),
+    };
+    crate::plpgsql::body_text(routine, plain_escapes)
+}

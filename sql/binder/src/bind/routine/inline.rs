@@ -65,7 +65,7 @@ fn inlinable_body(binder: &Binder<'_>, call: &ResolvedRoutine) -> Option<Functio
         && (!binder.routines.keeps_calls || binder.routines.in_stored_expression)
         && !binder.routines.inlining.contains(&routine.oid)
         && !call.args.iter().any(Expr::returns_set);
-    let body = is_candidate.then(|| parse_query(&routine.body))??;
+    let body = is_candidate.then(|| parse_query(&super::body::text_to_bind(binder, routine).ok()?))??;
     let is_repeated = |(at, (parameter, arg)): (usize, (&Parameter, &Expr))| {
         arg.any(|part| part.needs_query() || is_volatile(part)) && count_uses(&body.text, &parameter.name, at + 1) > 1
     };

@@ -146,7 +146,8 @@ pub(super) fn bind_query_call(binder: &mut Binder<'_>, routine: &Routine, args: 
     let mut inner = Binder::new(binder.catalog, &settings, &context, params);
     inner.pure_nesting = PureNesting::enter(binder, routine, Weak::new(), true)?;
     inner.access.visited_types.clone_from(&binder.access.visited_types);
-    let query = PureQuery::bind(inner, &routine_statement_text(routine, &routine.body, true))?;
+    let text = super::body::text_to_bind(binder, routine).ok()?;
+    let query = PureQuery::bind(inner, &routine_statement_text(routine, &text, true))?;
     binder.record_volatility(if routine.volatility == 'i' { Volatility::Immutable } else { Volatility::Stable });
     let query = PureQuery { strict: routine.strict, config: routine.config.clone(), ..query };
     Some(query.into_call(Some(routine), args.iter().cloned(), result_type(binder, routine).ok()?))

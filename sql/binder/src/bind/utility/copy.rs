@@ -99,6 +99,12 @@ pub(super) fn bind_copy(binder: &mut Binder<'_>, syntax: &CopySyntax) -> Result<
                 let message = "cannot use subquery in COPY FROM WHERE condition";
                 return Err(error_at(SqlState::FEATURE_NOT_SUPPORTED, message, first_subquery_pos(filter)));
             }
+            let mut used = condition.columns().into_iter().filter_map(|(_, at, _)| table.columns.get(at));
+            if let Some(column) = used.find(|column| column.generated) {
+                let message = "generated columns are not supported in COPY FROM WHERE conditions";
+                return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
+                    .detail(format!("Column \"{}\" is a generated column.", column.name)));
+            }
             Some((rel, condition))
         }
         _ => None,

@@ -1,0 +1,21 @@
+-- standard_conforming_strings applies to the bodies of routines, to DO and to EXECUTE.
+set escape_string_warning = off;
+create table eb (id int primary key, t text);
+create function eb_inlined() returns text language sql as $$ select 'a\101' $$;
+create function eb_run() returns text language sql as $$ select 1; select 'a\101' $$;
+create function eb_standard() returns text return 'a\101';
+create function eb_own() returns text language plpgsql set standard_conforming_strings = off as $$ begin return 'it\'s'; end $$;
+select eb_inlined(), eb_run(), eb_standard(), eb_own();
+set standard_conforming_strings = off;
+select eb_inlined(), eb_run(), eb_standard(), eb_own();
+create function eb_pure(n int) returns text language plpgsql immutable as $$ begin return 'a\\b\'\041' || n; end $$;
+create function eb_dynamic() returns text language plpgsql as $$ declare t text; begin execute $q$ select 'x\'\102' $q$ into t; return t; end $$;
+select eb_pure(1), eb_dynamic();
+select prosrc from pg_proc where proname = 'eb_pure';
+do $$ begin insert into eb values (1, 'a\'\103$_$'); end $$;
+do language plpgsql $$ begin do $in$ begin insert into eb values (2, '\104'); end $in$; end $$;
+select id, t, eb_pure(id), eb_inlined() from eb order by id;
+select id from eb where eb_pure(id) like '%!2';
+reset standard_conforming_strings;
+select eb_inlined(), eb_run(), eb_standard(), eb_own();
+reset escape_string_warning;
