@@ -423,7 +423,7 @@ FROM pg_trigger t JOIN RELATIONS c ON c.oid = t.tgrelid WHERE NOT t.tgisinternal
 SELECT c.name AS parent, format('ALTER TABLE ONLY %s %s TRIGGER %I', c.name, CASE t.tgenabled WHEN 'D' THEN 'DISABLE'
     WHEN 'A' THEN 'ENABLE ALWAYS' WHEN 'R' THEN 'ENABLE REPLICA' ELSE 'ENABLE' END, t.tgname) AS statement
 FROM pg_trigger t JOIN RELATIONS c ON c.oid = t.tgrelid
-WHERE t.tgparentid <> 0 AND t.tgname IN (SELECT tgname FROM pg_trigger WHERE tgenabled <> 'O');
+WHERE t.tgparentid <> 0 AND NOT t.tgisinternal AND t.tgname IN (SELECT tgname FROM pg_trigger WHERE tgenabled <> 'O');
 
 -- rule: defaults policies
 SELECT concat_ws(E'\n    ', format('CREATE POLICY %I ON %s', p.polname, c.name),

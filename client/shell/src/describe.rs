@@ -63,7 +63,8 @@ const SECTIONS: [(&str, &str); 13] = [
     (
         "Foreign-key constraints",
         "SELECT '\"' || conname || '\" ' || pg_get_constraintdef(oid, true) FROM pg_constraint
-        WHERE conrelid = {oid} AND contype = 'f' ORDER BY conname",
+        WHERE conrelid = {oid} AND contype = 'f'
+            AND conparentid NOT IN (SELECT oid FROM pg_constraint WHERE conrelid = {oid}) ORDER BY conname",
     ),
     (
         "Referenced by",

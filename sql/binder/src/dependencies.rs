@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::schema::{Oid, Relation, ViewRead, ViewSource};
-use cairn_sql_parser::ast::tables::{tables, tables_as};
+use cairn_sql_parser::ast::tables::{positional_tables, tables, tables_as};
 use cairn_sql_parser::ast::{Alias, ObjectName, Statement};
 use cairn_sql_parser::grammar::NAME_BYTES_MAX;
 use cairn_sql_parser::lexer::token::{Pos, Token, TokenKind};
@@ -48,8 +48,11 @@ pub(crate) fn with_current_names(source: &ViewSource, catalog: &Catalog) -> Resu
     let mut renamer = Renamer::new(&source.text, &source.reads, catalog)?;
     for located in &parsed {
         let Statement::Query(query) = &located.statement else { continue };
+        let positional = positional_tables(query);
         tables_as(query, &mut |name, alias| {
-            renamer.relation(name, alias, false);
+            if !positional.contains(&name.pos()) || renamer.keep_positions(name, alias).is_none() {
+                renamer.relation(name, alias, false);
+            }
             true
         });
     }
@@ -111,6 +114,40 @@ impl<'a> Renamer<'a> {
             self.remove_schema_from_columns(read);
         }
         Some(read)
+    }
+
+    /// Replaces a relation that has gained or lost columns with a subquery that has the former ones. Returns `None` if
+    /// that is unnecessary.
+    fn keep_positions(&mut self, name: &ObjectName, alias: Option<&Alias>) -> Option<()> {
+        let [.., schema, last] = name.parts.as_slice() else { return None };
+        let (reads, catalog) = (self.reads, self.catalog);
+        let read = reads.iter().find(|read| *read.schema == *schema.text && *read.name == *last.text)?;
+        let current = current_columns(catalog, read.oid)?;
+        if current.iter().map(|(at, _)| at).eq(read.columns.iter().map(|(at, _)| at)) {
+            return None;
+        }
+        let target = |(at, old): &(usize, Arc<str>)| match current.iter().find(|(own, _)| own == at) {
+            Some((_, now)) if now == old => quote_ident(old),
+            Some((_, now)) => format!("{} AS {}", quote_ident(now), quote_ident(old)),
+            None => format!("NULL AS {}", quote_ident(old)),
+        };
+        let targets = read.columns.iter().map(target).collect::<Vec<_>>().join(", ");
+        let (home, new_name, _) = catalog.relation_by_oid(read.oid)?.identity();
+        let relation = format!("{}.{}", quote_ident(&catalog.schema_by_oid(home)?.name), quote_ident(&new_name));
+        let (start, only) = match name.only {
+            true => {
+                (self.tokens.iter().rfind(|token| token.start < name.pos() && is_name(token, "only"))?.start, "ONLY ")
+            }
+            false => (name.pos(), ""),
+        };
+        let label = if alias.is_some() { String::new() } else { format!(" {}", quote_ident(&read.name)) };
+        self.edits.push((
+            start,
+            self.end_of_relation(name),
+            format!("(SELECT {targets} FROM {only}{relation}){label}"),
+        ));
+        self.remove_schema_from_columns(read);
+        Some(())
     }
 
     /// Returns the end of `name`, `name *` or `ONLY (name)`.

@@ -10,6 +10,7 @@ use std::sync::{Arc, OnceLock};
 
 use crate::edit::Edit;
 use crate::error::CatalogError;
+use crate::filenode::REWRITTEN;
 use crate::schema::{Oid, Table, TableKey};
 use crate::snapshot::Catalog;
 use crate::spaces::comment_key;
@@ -135,9 +136,11 @@ impl Comments {
         &'a self,
         objects: Option<&'a [Oid]>,
     ) -> impl Iterator<Item = (Subject, &'a Arc<str>)> {
-        entries_of(&self.by_object, objects).flat_map(|((class, object), texts)| {
-            texts.iter().map(|(part, text)| (Subject { class: *class, object: *object, part: *part }, text))
-        })
+        entries_of(&self.by_object, objects).filter(|((class, _), _)| *class != REWRITTEN).flat_map(
+            |((class, object), texts)| {
+                texts.iter().map(|(part, text)| (Subject { class: *class, object: *object, part: *part }, text))
+            },
+        )
     }
 
     pub(crate) fn load(&mut self, class: Oid, object: Oid, texts: Texts) {
@@ -179,6 +182,13 @@ impl Edit<'_> {
     pub(crate) fn delete_object_metadata(&mut self, class: Oid, object: Oid) -> Result<(), CatalogError> {
         crate::changes::Uncommitted::of(&mut self.catalog).edit.dropped.push(object);
         self.delete_acl(class, object)?;
+        if class == class::RELATION {
+            self.delete_comments(REWRITTEN, object)?;
+        }
+        self.delete_comments(class, object)
+    }
+
+    fn delete_comments(&mut self, class: Oid, object: Oid) -> Result<(), CatalogError> {
         if !self.catalog.comments.by_object.contains_key(&(class, object)) {
             return Ok(());
         }

@@ -443,10 +443,11 @@ fn without_alias(item: &str) -> &str {
     }
 }
 
-/// Formats a SET clause as one line. Each schema of a search path is a separate literal.
+/// Formats a SET clause as one line. Each schema or library of a list is a separate literal.
 fn set_clause(name: &str, value: &str) -> String {
-    let schemas = if name == "search_path" { crate::name_list::names(value).unwrap_or_default() } else { Vec::new() };
-    let values = if schemas.is_empty() { vec![value.trim_matches('"').to_owned()] } else { schemas };
+    let is_list = name == "search_path" || name.ends_with("preload_libraries");
+    let names = crate::name_list::names(value).filter(|names| is_list && !names.is_empty());
+    let values = names.unwrap_or_else(|| vec![value.to_owned()]);
     let literals: Vec<String> = values.iter().map(|value| format!("'{}'", value.replace('\'', "''"))).collect();
     format!(" SET {} TO {}\n", quote_ident(name), literals.join(", "))
 }

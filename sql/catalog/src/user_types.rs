@@ -66,17 +66,14 @@ impl Catalog {
     /// Looks up a type that is not built in: a user-defined type, an extension type or a row type. `_name` denotes the
     /// array type.
     pub fn type_by_name(&self, schema: Oid, name: &str) -> Option<TypeId> {
-        let own = |name: &str| {
-            if let Some(ty) = self.extension_type(schema, name) {
-                return Some(ty);
-            }
-            if let Some(object) = self.types.names.get(&(schema, Arc::from(name))) {
-                return self.types.by_object.get(object).map(|ty| ty.id);
-            }
-            let (_, _, oid) = self.relation(schema, name).filter(|relation| has_row_type(relation))?.identity();
-            TypeId::user(UserKind::Composite, oid.0)
-        };
-        own(name).or_else(|| own(name.strip_prefix('_')?)?.array())
+        declared_type(self, schema, name).or_else(|| {
+            let prefix = Some(underscores(name)).filter(|prefix| *prefix > 0)?;
+            let (element, _) = array_prefixes(self, schema, &name[prefix..])
+                .take(prefix + 1)
+                .flatten()
+                .find(|(_, own)| *own == prefix)?;
+            declared_type(self, schema, &name[prefix - element..])?.array()
+        })
     }
 
     /// Returns the quoted name of a user-defined type, schema-qualified if it is not visible on this search path.
@@ -138,7 +135,7 @@ impl Catalog {
             return ty.internal_name();
         }
         match ty.element() {
-            Some(element) => self.user_type(element).map(|found| format!("_{}", found.name)),
+            Some(element) => self.user_type(element).map(|found| array_name(self, Oid(found.schema), &found.name)),
             None => self.user_type(ty).map(|found| found.name.to_string()),
         }
     }
@@ -169,6 +166,42 @@ impl Catalog {
             types.names.remove(&(Oid(old.schema), old.name.clone()));
         }
     }
+}
+
+/// Looks up a type that is neither built in nor an array.
+fn declared_type(catalog: &Catalog, schema: Oid, name: &str) -> Option<TypeId> {
+    if let Some(ty) = catalog.extension_type(schema, name) {
+        return Some(ty);
+    }
+    if let Some(object) = catalog.types.names.get(&(schema, Arc::from(name))) {
+        return catalog.types.by_object.get(object).map(|ty| ty.id);
+    }
+    let (_, _, oid) = catalog.relation(schema, name).filter(|relation| has_row_type(relation))?.identity();
+    TypeId::user(UserKind::Composite, oid.0)
+}
+
+fn underscores(name: &str) -> usize {
+    name.bytes().take_while(|byte| *byte == b'_').count()
+}
+
+/// Gives each array type the first free name with more underscores than its element type. Has one item for each of `stem`,
+/// `_stem` and so on: for the name of an array, the numbers of underscores of its element and of itself.
+fn array_prefixes(catalog: &Catalog, schema: Oid, stem: &str) -> impl Iterator<Item = Option<(usize, usize)>> {
+    let mut unnamed = std::collections::VecDeque::new();
+    (0..2 * cairn_sql_types::io::NAME_BYTES_MAX).map(move |prefix| {
+        if declared_type(catalog, schema, &("_".repeat(prefix) + stem)).is_none() {
+            return unnamed.pop_front().map(|element| (element, prefix));
+        }
+        unnamed.push_back(prefix);
+        None
+    })
+}
+
+/// Returns the name of the array type of a type, such as `_mood`.
+pub(crate) fn array_name(catalog: &Catalog, schema: Oid, element: &str) -> String {
+    let own = underscores(element);
+    let found = array_prefixes(catalog, schema, &element[own..]).flatten().find(|(of, _)| *of == own);
+    "_".repeat(found.map_or(own + 1, |(_, prefix)| prefix)) + &element[own..]
 }
 
 /// Returns whether a relation has a row type.

@@ -437,9 +437,9 @@ pub fn join_set_values(name: &str, words: &[String]) -> Result<String, SqlError>
         let message = format!("SET {name} takes only one argument");
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
-    Ok(match name {
-        // Quote the schema names, so that the list can be parsed again.
-        "search_path" => words.iter().map(|word| quote_ident(word)).collect::<Vec<_>>().join(", "),
-        _ => words.join(", "),
+    Ok(match name == "search_path" || name.ends_with("preload_libraries") {
+        // Quote the names, so that the list can be parsed again.
+        true => words.iter().map(|word| quote_ident(word)).collect::<Vec<_>>().join(", "),
+        false => words.join(", "),
     })
 }

@@ -36,7 +36,6 @@ mod api;
 mod build;
 #[doc(hidden)]
 pub mod capture;
-mod catalog_context;
 mod compat;
 mod constant;
 mod copy;
@@ -65,6 +64,8 @@ mod shape;
 mod statistics;
 mod text;
 mod write;
+
+use cairn_sql_catalog::catalog_context;
 
 pub use api::{Cell, Done, ExecContext, Flow, Limits, NotShort, RowSink, RowView, Stop, sql_error};
 pub use compat::*;

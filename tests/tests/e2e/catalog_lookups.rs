@@ -79,3 +79,24 @@ fn a_query_does_not_see_later_ddl() {
     assert_eq!(client.ok("fetch all c").rows.len(), 2);
     assert_eq!(client.ok(&format!("select column_name {columns}")).rows.len(), 3);
 }
+
+#[test]
+fn relfilenode_survives_a_restart() {
+    let mut server = Server::start(&[]);
+    server.connect().ok("create table item (id int primary key); truncate item");
+    let query = "select relfilenode from pg_class where relname = 'item' and relfilenode <> oid and obj_description(oid) is null";
+    let before = server.connect().ok(query).value().to_owned();
+    server.restart().expect("a start");
+    assert_eq!(server.connect().ok(query).value(), before);
+}
+
+#[test]
+fn a_transaction_finds_its_locks_by_its_id() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    client.ok("create table item (id int)");
+    client.ok("begin; lock item in share mode");
+    let query = "select mode from pg_locks where relation = 'item'::regclass and virtualtransaction = \
+        (select virtualtransaction from pg_locks where transactionid = pg_current_xact_id()::xid)";
+    assert_eq!(client.ok(query).value(), "ShareLock");
+}

@@ -43,7 +43,12 @@ impl Call<'_> {
                 // The bit mask for INSERT, UPDATE and DELETE.
                 let writable = self.writable(self.oid(0));
                 let events = [(Event::Update, 4), (Event::Insert, 8), (Event::Delete, 16)].into_iter();
-                let allowed = events.filter(|(event, _)| writable.is_some() || self.is_trigger_updatable(*event, 1));
+                let allows = |event: Event| {
+                    writable.as_ref().is_some_and(|own| {
+                        event == Event::Delete || !own.is_empty() || self.catalog.table(self.oid(0)).is_some()
+                    })
+                };
+                let allowed = events.filter(|(event, _)| allows(*event) || self.is_trigger_updatable(*event, 1));
                 Datum::Int4(allowed.map(|(_, bit)| bit).sum())
             }
             "pg_column_is_updatable" => {
@@ -100,7 +105,11 @@ impl Call<'_> {
             "pg_relation_is_publishable" => {
                 Datum::Bool(self.catalog.table(self.oid(0)).is_some_and(|table| table.is_publishable(self.catalog)))
             }
-            "pg_relation_filenode" => Datum::Oid(self.oid(0).0),
+            "pg_relation_filenode" => {
+                let number =
+                    self.catalog.relation_by_oid(self.oid(0)).and_then(|own| crate::filenode::of(self.catalog, own));
+                number.map_or(Datum::Null, |number| Datum::Oid(number.0))
+            }
             "to_regclass" => {
                 let parts = split_name(self.text(0)).unwrap_or_default();
                 find_relation(self.catalog, self.facts, &parts).map_or(Datum::Null, |oid| Datum::Oid(oid.0))
@@ -183,6 +192,9 @@ impl Call<'_> {
 
     fn constraint_definition(&self) -> Option<String> {
         let oid = self.oid(0);
+        if let Some((table, key)) = crate::system::referenced_partitions::find(self.catalog, oid) {
+            return self.foreign_definition(table, &key);
+        }
         let mut of_domains = self.catalog.user_types().filter_map(|ty| ty.domain()).flat_map(|domain| &domain.checks);
         if let Some(check) = of_domains.find(|check| check.oid == oid.0) {
             let not_valid = if check.not_valid { " NOT VALID" } else { "" };

@@ -11,7 +11,7 @@ mod names;
 mod object_address;
 pub mod partition;
 mod privilege;
-mod routine;
+pub(crate) mod routine;
 mod session;
 mod signatures;
 pub mod size;

@@ -12,6 +12,7 @@ use crate::routine::Language;
 use crate::schema::{Oid, Relation};
 use crate::system::constraints::default_oid;
 use crate::system::dependencies::view_of;
+use crate::system::{internal_triggers, referenced_partitions};
 
 /// `pg_language`
 const LANGUAGE: Oid = Oid(2612);
@@ -86,6 +87,14 @@ impl Call<'_> {
                 let own = of_type(ty.id)?;
                 let names = own.schema.iter().chain(&own.name).cloned().collect();
                 Some(Identity { kind: "composite type", names, ..own })
+            }
+            class::TRIGGER => {
+                let (table, own) = internal_triggers::find(catalog, oid)?;
+                let table = identify(catalog, relation(table.oid, 0))?;
+                Some(Identity { schema: None, ..part_of(table, "trigger", &own.name()) })
+            }
+            class::CONSTRAINT if let Some((table, key)) = referenced_partitions::find(catalog, oid) => {
+                Some(part_of(identify(catalog, relation(table.oid, 0))?, "table constraint", &key.name))
             }
             class::CONSTRAINT => catalog.user_types().find_map(|ty| {
                 let check = ty.domain()?.checks.iter().find(|check| check.oid == oid.0)?;

@@ -36,6 +36,12 @@ impl Call<'_> {
             "has_type_privilege" => Kind::Type,
             "has_database_privilege" => Kind::Database,
             "has_function_privilege" => Kind::Function,
+            // No such object can be created.
+            "has_server_privilege" | "has_foreign_data_wrapper_privilege" => {
+                let Some(Datum::Text(name)) = object else { return Ok(Datum::Null) };
+                let kind = if function == "has_server_privilege" { "server" } else { "foreign-data wrapper" };
+                return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("{kind} \"{name}\" does not exist")));
+            }
             _ => {
                 let is_public =
                     |(own, _): &(Privileges, bool)| own.names().any(|name| GRANTED_TO_PUBLIC.contains(&name));

@@ -29,7 +29,10 @@ impl Call<'_> {
                 Ok(self.argument_default().map_or(Datum::Null, |default| Datum::text(self.shown_text(default))))
             }
             "pg_get_ruledef" => Ok(self.rule_definition()),
-            "pg_get_triggerdef" => Ok(self.trigger_definition().map_or(Datum::Null, Datum::text)),
+            "pg_get_triggerdef" => Ok(self
+                .trigger_definition()
+                .or_else(|| self.internal_trigger_definition())
+                .map_or(Datum::Null, Datum::text)),
             _ => return None,
         })
     }
@@ -40,7 +43,7 @@ impl Call<'_> {
         self.catalog.routine(self.oid(0))?.parameters.get(at)?.default.as_deref()
     }
 
-    /// Implements `pg_get_triggerdef`. The table is always schema-qualified, except in pretty mode.
+    /// Implements `pg_get_triggerdef`.
     fn trigger_definition(&self) -> Option<String> {
         let (table, trigger) = self.catalog.find_trigger(self.oid(0))?;
         let (function_schema, function_name) = trigger.function_name(self.catalog)?;
@@ -56,23 +59,33 @@ impl Call<'_> {
             true => quote_ident(function_name),
             false => in_schema(function_schema, function_name),
         };
-        let is_pretty = self.boolean(1);
-        let name = match is_pretty {
-            true => relation_name(self.catalog, self.facts, table.oid)?,
-            false => in_schema(table.schema, &table.name),
-        };
+        let (name, is_pretty) = (self.subject_name(table.oid)?, self.boolean(1));
         Some(self.shown_text(&trigger.definition(&table, (&name, &function), is_pretty)))
+    }
+
+    fn internal_trigger_definition(&self) -> Option<String> {
+        let (table, trigger) = crate::system::internal_triggers::find(self.catalog, self.oid(0))?;
+        let other = trigger.other_table.and_then(|other| relation_name(self.catalog, self.facts, other));
+        Some(trigger.definition(&self.subject_name(table.oid)?, other))
+    }
+
+    /// Names the relation of a trigger or rule. It is always schema-qualified, except in pretty mode.
+    fn subject_name(&self, relation: Oid) -> Option<String> {
+        if self.boolean(1) {
+            return relation_name(self.catalog, self.facts, relation);
+        }
+        let (schema, name, _) = self.catalog.relation_by_oid(relation)?.identity();
+        Some(format!("{}.{}", quote_ident(&self.catalog.schema_by_oid(schema)?.name), quote_ident(&name)))
     }
 
     /// Implements `pg_get_ruledef` for the `_RETURN` rule of a view.
     fn rule_definition(&self) -> Datum {
         let view = self.catalog.view(view_of(self.oid(0)));
-        let Some((view, schema)) = view.and_then(|view| Some((view, self.catalog.schema_by_oid(view.schema)?))) else {
+        let Some((view, name)) = view.and_then(|view| Some((view, self.subject_name(view.oid)?))) else {
             return Datum::Null;
         };
-        let (schema, name) = (quote_ident(&schema.name), quote_ident(&view.name));
         let query = self.query_text(&view.query);
-        Datum::text(format!("CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {schema}.{name} DO INSTEAD  {query};"))
+        Datum::text(format!("CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {name} DO INSTEAD  {query};"))
     }
 }
 
@@ -133,7 +146,7 @@ fn text_of(name: &str, args: &str, result: &str, properties: &str) -> String {
 }
 
 /// Returns a placeholder definition that lists the columns of a system view, which has no SQL text.
-pub(super) fn system_view(view: &SystemRelation) -> String {
+pub(crate) fn system_view(view: &SystemRelation) -> String {
     let schema = if view.schema == Oid::PG_CATALOG { "pg_catalog" } else { "information_schema" };
     let columns: Vec<String> = view.columns.iter().map(|(name, _)| quote_ident(name)).collect();
     format!(" SELECT {}\n   FROM {schema}.{};", columns.join(",\n    "), quote_ident(view.name))

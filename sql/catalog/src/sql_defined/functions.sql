@@ -47,7 +47,7 @@
 1137 pg_get_wal_replay_pause_state() VOLATILE text AS SELECT 'not paused'::text
 2556 pg_tablespace_databases(oid) STABLE SETOF oid AS SELECT oid FROM pg_database WHERE dattablespace = $1
 3454 pg_filenode_relation(oid, oid) STABLE regclass
-    AS SELECT oid::regclass FROM pg_class WHERE oid = $2 AND relfilenode = $2 AND $1 IN (0, 1663)
+    AS SELECT oid::regclass FROM pg_class WHERE relfilenode = $2 AND $2 <> 0 AND relpersistence <> 't' AND $1 IN (0, 1663)
 
 -- Indexes. Properties describe the declared access method. No index has pending entries or range summaries.
 636 pg_indexam_has_property(oid, text) STABLE bool

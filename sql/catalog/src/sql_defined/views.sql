@@ -47,6 +47,15 @@
     JOIN pg_class c ON refclassid = 1259 AND c.oid = refobjid JOIN pg_namespace cn ON cn.oid = c.relnamespace
     WHERE relkind IN ('r', 'v', 'p') AND pg_has_role(relowner, 'USAGE')
 
+13348 routine_column_usage(specific_catalog name, specific_schema name, specific_name name, routine_catalog name,
+    routine_schema name, routine_name name, table_catalog name, table_schema name, table_name name, column_name name)
+    AS SELECT DISTINCT current_database(), pn.nspname, nameconcatoid(p.proname, p.oid), current_database(), pn.nspname,
+        proname, current_database(), cn.nspname, relname, attname
+    FROM pg_depend JOIN pg_proc p ON classid = 1255 AND p.oid = objid JOIN pg_namespace pn ON pn.oid = p.pronamespace
+    JOIN pg_class c ON refclassid = 1259 AND c.oid = refobjid JOIN pg_namespace cn ON cn.oid = c.relnamespace
+    JOIN pg_attribute ON attrelid = c.oid AND attnum = refobjsubid
+    WHERE relkind IN ('r', 'v', 'p') AND pg_has_role(relowner, 'USAGE')
+
 13367 routine_sequence_usage(specific_catalog name, specific_schema name, specific_name name, routine_catalog name,
     routine_schema name, routine_name name, sequence_catalog name, sequence_schema name, sequence_name name)
     AS SELECT DISTINCT current_database(), pn.nspname, nameconcatoid(p.proname, p.oid), current_database(), pn.nspname,

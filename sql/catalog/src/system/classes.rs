@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 
 use cairn_sql_types::info::TypeInfo;
+use cairn_sql_types::io::output_string;
 use cairn_sql_types::ty::Collated;
 use cairn_sql_types::user::UserKind;
 use cairn_sql_types::{Datum, Type, TypeId};
@@ -10,7 +11,7 @@ use cairn_sql_types::{Datum, Type, TypeId};
 use super::columns::{PG_ATTRIBUTE, PG_CLASS};
 use super::indexes::{index_columns, options};
 use super::objects::{acl, acl_array};
-use super::row::Row;
+use super::row::{Row, array};
 use super::storage::{Methods, is_own};
 use crate::comment::class;
 use crate::functions::Facts;
@@ -42,7 +43,7 @@ fn described(catalog: &Catalog, relation: &Relation, methods: &Methods, facts: &
         .set("oid", oid)
         .set("relname", &*name)
         .set("relnamespace", schema)
-        .set("relfilenode", oid)
+        .set("relfilenode", crate::filenode::of(catalog, relation).unwrap_or_default())
         .set("relpersistence", "p")
         .set("reltuples", -1)
         .set("relispopulated", true)
@@ -61,7 +62,7 @@ fn described(catalog: &Catalog, relation: &Relation, methods: &Methods, facts: &
             .set("relnatts", table.columns.len() as i32)
             .set("relchecks", table.checks.len() as i32)
             // psql lists foreign keys only if this flag is set.
-            .set("relhastriggers", table.has_triggers())
+            .set("relhastriggers", super::internal_triggers::has_any_trigger(catalog, table))
             .set("relhasindex", !table.indexes.is_empty() || !table.primary_key().is_empty())
             .set("relreplident", table.replica_identity.letter())
             .set("relrowsecurity", catalog.row_security(table.oid).is_some_and(|own| own.enabled))
@@ -69,7 +70,6 @@ fn described(catalog: &Catalog, relation: &Relation, methods: &Methods, facts: &
             .set("reloptions", table_options(table, facts)),
         Relation::View(view) => row
             .set("relkind", "v")
-            .set("relfilenode", Oid(0))
             .set("relnatts", view.columns.len() as i32)
             .set("relhasrules", true)
             .set("relhastriggers", !view.triggers.is_empty())
@@ -207,11 +207,13 @@ fn table_attributes(catalog: &Catalog, facts: &Facts, table: &Table, rows: &mut 
         let mut row = attribute(table.oid, at, &column.name, column.ty)
             .set("attnotnull", column.not_null)
             .set("atthasdef", column.default.is_some() && identity.is_empty())
-            .set("atthasmissing", column.missing.is_some())
             .set("attidentity", identity)
             .set("attgenerated", if column.generated { "s" } else { "" })
             .set("attacl", column_acl(catalog, facts, table.oid, at))
             .set("attisdropped", column.dropped);
+        if let Some(value) = column.missing.as_ref().filter(|_| !table.is_partitioned()) {
+            row = row.set("atthasmissing", true).set("attmissingval", missing_value(catalog, column.ty.id, value));
+        }
         if let (count @ 1.., is_local) = crate::inheritance::column_origin(catalog, table, at) {
             row = row.set("attislocal", is_local).set("attinhcount", count as i32);
         }
@@ -230,6 +232,14 @@ fn table_attributes(catalog: &Catalog, facts: &Facts, table: &Table, rows: &mut 
         }
         rows.push(noted(row, &column.notes).done());
     }
+}
+
+/// Returns `attmissingval`: the text of an array with one element.
+fn missing_value(catalog: &Catalog, ty: TypeId, value: &Datum) -> String {
+    crate::catalog_context::with(catalog, |context| {
+        let element = Datum::text(output_string(context, ty, value));
+        output_string(context, TypeId::TEXT.array().unwrap_or(ty), &array(TypeId::TEXT, 1, vec![element]))
+    })
 }
 
 fn noted(mut row: Row, notes: &ColumnNotes) -> Row {

@@ -193,11 +193,6 @@ empty! {
         ("foreign_table_catalog", NAME), ("foreign_table_schema", NAME), ("foreign_table_name", NAME),
         ("foreign_server_catalog", NAME), ("foreign_server_name", NAME),
     ];
-    13348, INFORMATION_SCHEMA, "routine_column_usage", true => [
-        ("specific_catalog", NAME), ("specific_schema", NAME), ("specific_name", NAME), ("routine_catalog", NAME),
-        ("routine_schema", NAME), ("routine_name", NAME), ("table_catalog", NAME), ("table_schema", NAME),
-        ("table_name", NAME), ("column_name", NAME),
-    ];
     13430, INFORMATION_SCHEMA, "transforms", true => [
         ("udt_catalog", NAME), ("udt_schema", NAME), ("udt_name", NAME), ("specific_catalog", NAME),
         ("specific_schema", NAME), ("specific_name", NAME), ("group_name", NAME), ("transform_type", VARCHAR),

@@ -4,7 +4,7 @@ use cairn_sql_types::{Datum, TypeId};
 
 use super::columns as c;
 use crate::routine::Language;
-use crate::schema::Oid;
+use crate::schema::{Method, Oid};
 use crate::snapshot::Catalog;
 
 /// Parses COPY text format: one row per line, tab-separated columns, and `\N` for NULL.
@@ -28,6 +28,31 @@ pub(super) fn operator_families(_: &Catalog) -> Vec<Vec<Datum>> {
 /// pg_amop
 pub(super) fn family_operators(_: &Catalog) -> Vec<Vec<Datum>> {
     read(&c::PG_AMOP, include_str!("fixed/pg_amop.txt"))
+}
+
+/// Returns the operators that have this strategy number in a built-in family of an access method.
+pub(super) fn operators_with_strategy(catalog: &Catalog, method: Method, strategy: i16) -> Vec<u32> {
+    let operator = |row: Vec<Datum>| match row[4..] {
+        [Datum::Int2(own), _, Datum::Oid(operator), Datum::Oid(of), _] => {
+            (own == strategy && Oid(of) == method.oid()).then_some(operator)
+        }
+        _ => None,
+    };
+    family_operators(catalog).into_iter().filter_map(operator).collect()
+}
+
+/// Returns whether a built-in family has an operator for ORDER BY, such as `<->`.
+pub(crate) fn has_ordering_operator(catalog: &Catalog, family: Oid) -> bool {
+    family_operators(catalog)
+        .iter()
+        .any(|row| matches!(row[..], [_, Datum::Oid(own), .., Datum::Oid(1..)] if own == family.0))
+}
+
+/// Returns whether a built-in family has the support function of this number.
+pub(crate) fn has_support_function(catalog: &Catalog, family: Oid, number: i16) -> bool {
+    family_functions(catalog)
+        .iter()
+        .any(|row| matches!(row[..], [_, Datum::Oid(of), .., Datum::Int2(own), _] if (of, own) == (family.0, number)))
 }
 
 /// pg_amproc

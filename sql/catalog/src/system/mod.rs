@@ -23,6 +23,7 @@ pub mod index_progress;
 mod indexes;
 mod information;
 mod instance_history;
+pub(crate) mod internal_triggers;
 #[doc(hidden)]
 pub mod keys;
 mod labels;
@@ -35,6 +36,7 @@ mod policies;
 mod privileges;
 pub(crate) mod publications;
 mod ranges;
+pub(crate) mod referenced_partitions;
 #[doc(hidden)]
 pub mod replication_slots;
 mod roles;

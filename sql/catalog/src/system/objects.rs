@@ -149,7 +149,13 @@ pub(super) fn table_view(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
     let rows = catalog.relations().filter_map(|relation| match relation {
         Relation::Table(table) if table.materialized().is_none() => {
             let indexed = !table.indexes.is_empty() || !table.primary_key().is_empty();
-            Some(row(table.oid, table.schema, &table.name, indexed, table.has_triggers()))
+            Some(row(
+                table.oid,
+                table.schema,
+                &table.name,
+                indexed,
+                super::internal_triggers::has_any_trigger(catalog, table),
+            ))
         }
         Relation::System(system) if !system.view => Some(row(system.oid, system.schema, system.name, false, false)),
         _ => None,
@@ -159,16 +165,15 @@ pub(super) fn table_view(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
 
 /// pg_views
 pub(super) fn view_view(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
-    let rows = catalog.relations().filter_map(|relation| match relation {
-        Relation::View(view) => Some(
-            Row::of(&c::PG_VIEWS)
-                .set("schemaname", schema_name(catalog, view.schema))
-                .set("viewname", &*view.name)
-                .set("viewowner", owner_name(catalog, facts, view.oid))
-                .set("definition", format!(" {};", catalog.shown_text(&view.query, &facts.search_path)))
-                .done(),
-        ),
-        _ => None,
+    let rows = catalog.relations().filter_map(|relation| {
+        let definition = match relation {
+            Relation::View(view) => format!(" {};", catalog.shown_text(&view.query, &facts.search_path)),
+            Relation::System(view) if view.view => crate::functions::routine::system_view(view),
+            _ => return None,
+        };
+        let (schema, name, oid) = relation.identity();
+        let row = Row::of(&c::PG_VIEWS).set("schemaname", schema_name(catalog, schema)).set("viewname", &*name);
+        Some(row.set("viewowner", owner_name(catalog, facts, oid)).set("definition", definition).done())
     });
     rows.collect()
 }

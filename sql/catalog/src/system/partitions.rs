@@ -67,7 +67,9 @@ pub(super) fn describe_class(catalog: &Catalog, relation: &Relation, mut row: Ro
     }
     if table.is_partitioned() {
         row = if is_table { row.set("relkind", "p").set("relam", Oid(0)) } else { row.set("relkind", "I") };
-        row = row.set("relfilenode", Oid(0)).set("relhassubclass", catalog.partition_bounds(table).is_some());
+        let oid = relation.identity().2;
+        let has_child = catalog.partitions(table).iter().any(|own| is_table || own.attached_object(oid).is_some());
+        row = row.set("relhassubclass", has_child);
     }
     if catalog.parent_relation(relation).is_some() {
         row = row.set("relispartition", true);

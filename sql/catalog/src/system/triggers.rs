@@ -36,7 +36,11 @@ pub(super) fn rows(catalog: &Catalog) -> Vec<Vec<Datum>> {
             .done()
     };
     let of_table = |table: std::sync::Arc<Table>| table.triggers.iter().map(|own| row(&table, own)).collect::<Vec<_>>();
-    catalog.relations_with_triggers().flat_map(of_table).collect()
+    let mut rows: Vec<_> = catalog.relations_with_triggers().flat_map(of_table).collect();
+    for table in catalog.tables() {
+        rows.extend(super::internal_triggers::of_table(catalog, table).iter().map(|own| own.row(catalog, table)));
+    }
+    rows
 }
 
 /// information_schema.triggers: one row for each event except TRUNCATE.

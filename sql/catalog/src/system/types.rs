@@ -15,7 +15,7 @@ use super::row::{Row, array};
 use crate::comment::class;
 use crate::functions::{Facts, OWNER, function_schema};
 use crate::routine::{Parameter, Routine};
-use crate::schema::Oid;
+use crate::schema::{Method, Oid};
 use crate::snapshot::Catalog;
 
 /// pg_type
@@ -88,6 +88,7 @@ pub(super) fn functions(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
             .set("proisstrict", function.strict)
             .set("provolatile", volatility)
             .set("proretset", matches!(function.body, Body::Set(..)))
+            .set("prorows", if matches!(function.body, Body::Set(..)) { 1000 } else { 0 })
             .done()
     });
     let aggregate = kernel_aggregates::all().filter(|aggregate| there(aggregate.oid)).map(|aggregate| {
@@ -98,7 +99,9 @@ pub(super) fn functions(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
     let io = uncallable.filter(|function| there(function.oid)).map(|function| {
         let args: Vec<TypeId> = function.args.iter().map(|oid| TypeId(*oid)).collect();
         let row = procedure(function.oid, function.name, &args, TypeId(function.result), "f");
-        row.set("proisstrict", true).set("provolatile", "i").done()
+        row.set("proisstrict", true)
+            .set("provolatile", if function.result == TypeId::TRIGGER.0 { "v" } else { "i" })
+            .done()
     });
     let routines = catalog.routines().chain(crate::sql_defined::routines());
     scalar.chain(aggregate).chain(io).chain(routines.map(|own| routine_row(catalog, facts, own))).collect()
@@ -167,6 +170,9 @@ fn procedure(oid: u32, name: &str, args: &[TypeId], result: TypeId, kind: &str) 
 /// pg_operator
 pub(super) fn operators(catalog: &Catalog) -> Vec<Vec<Datum>> {
     let schema = |oid: u32| catalog.extension_schema(extension::of_number(oid));
+    // These are the strategy numbers of equality.
+    let merges = super::fixed::operators_with_strategy(catalog, Method::Btree, 3);
+    let hashes = super::fixed::operators_with_strategy(catalog, Method::Hash, 1);
     let row = |operator: &cairn_sql_types::kernel::Operator| {
         let find = |name: Option<&str>, left: Option<TypeId>, right: Option<TypeId>| {
             let found = name.zip(right).and_then(|(name, right)| kernel_operators::exact(name, left, right));
@@ -178,6 +184,8 @@ pub(super) fn operators(catalog: &Catalog) -> Vec<Vec<Datum>> {
             .set("oprnamespace", schema(operator.oid).unwrap_or(Oid::PG_CATALOG))
             .set("oprowner", OWNER)
             .set("oprkind", if operator.left.is_some() { "b" } else { "l" })
+            .set("oprcanmerge", merges.contains(&operator.oid))
+            .set("oprcanhash", hashes.contains(&operator.oid))
             .set("oprleft", operator.left.map_or(Oid(0), |ty| Oid(ty.0)))
             .set("oprright", operator.right)
             .set("oprresult", operator.function.result)

@@ -178,7 +178,7 @@ pub(super) fn view_columns(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> 
     for view in views(catalog) {
         for read in read_by(catalog, view) {
             let (schema, name, _) = read.identity();
-            for (_, column) in columns_read(&read, view) {
+            for (_, column) in columns_read(&read, &view.query) {
                 let row = Row::of(&c::INFO_VIEW_COLUMN_USAGE)
                     .set("view_catalog", &*facts.database)
                     .set("view_schema", schema_name(catalog, view.schema))

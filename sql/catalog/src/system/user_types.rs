@@ -27,7 +27,7 @@ pub(super) fn types(catalog: &Catalog, facts: &Facts, rows: &mut Vec<Vec<Datum>>
     });
     for (id, schema, name) in row_types {
         rows.push(named(type_row(id), &name, schema).set("typrelid", relation_of(id)).done());
-        rows.push(array_row(id, type_row(array_of(id)), &name, schema));
+        rows.push(array_row(catalog, id, type_row(array_of(id)), &name, schema));
     }
     for ty in listed_types(catalog) {
         let schema = Oid(ty.schema);
@@ -42,7 +42,7 @@ pub(super) fn types(catalog: &Catalog, facts: &Facts, rows: &mut Vec<Vec<Datum>>
         let like = ty.domain().map_or(ty.id, |domain| domain.base.id);
         // A domain over an array also has an array type, which takes its properties from `text[]`.
         let array = like.array().or_else(|| TypeId::TEXT.array()).map(type_row);
-        rows.extend(array.map(|array| array_row(ty.id, array, &ty.name, schema)));
+        rows.extend(array.map(|array| array_row(catalog, ty.id, array, &ty.name, schema)));
     }
 }
 
@@ -63,8 +63,8 @@ fn named(row: Row, name: &str, schema: Oid) -> Row {
     row.set("typname", name).set("typnamespace", schema)
 }
 
-fn array_row(element: TypeId, row: Row, name: &str, schema: Oid) -> Vec<Datum> {
-    named(row, &format!("_{name}"), schema)
+fn array_row(catalog: &Catalog, element: TypeId, row: Row, name: &str, schema: Oid) -> Vec<Datum> {
+    named(row, &crate::user_types::array_name(catalog, schema, name), schema)
         .set("oid", array_of(element))
         .set("typelem", element)
         .set("typarray", Oid(0))
@@ -95,15 +95,24 @@ fn domain_row(catalog: &Catalog, facts: &Facts, ty: &UserType, domain: &Domain) 
 }
 
 /// Returns `enumsortorder` for each label. The original labels get 1, 2, 3 and so on. A label added later gets the
-/// midpoint of the adjacent labels that existed then.
+/// midpoint of the adjacent labels that existed then. If `real` cannot hold that, the labels are renumbered first.
 fn sort_orders(labels: &Labels) -> impl Iterator<Item = f32> {
     let mut by_age: Vec<(u32, usize)> = labels.iter().enumerate().map(|(at, label)| (label.oid, at)).collect();
     by_age.sort_unstable();
     let mut orders: BTreeMap<usize, f32> = BTreeMap::new();
     for (_, at) in by_age {
-        let below = orders.range(..at).next_back().map(|(_, order)| *order);
-        let above = orders.range(at..).next().map(|(_, order)| *order);
-        let order = match (below, above) {
+        let adjacent = |orders: &BTreeMap<usize, f32>| {
+            (
+                orders.range(..at).next_back().map(|(_, order)| *order),
+                orders.range(at..).next().map(|(_, order)| *order),
+            )
+        };
+        if let (Some(below), Some(above)) = adjacent(&orders)
+            && [below, above].contains(&((below + above) / 2.0))
+        {
+            orders.values_mut().zip(1_u32..).for_each(|(order, number)| *order = number as f32);
+        }
+        let order = match adjacent(&orders) {
             (Some(below), Some(above)) => (below + above) / 2.0,
             (Some(below), None) => below + 1.0,
             (None, Some(above)) => above - 1.0,

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use cairn_base::Timestamp;
 use cairn_sql_binder::ddl::{CreateTable, NewColumn, NewForeignKey, TablePart};
-use cairn_sql_binder::tree::Query;
+use cairn_sql_binder::tree::{Query, Statement};
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::comment::{Subject, class};
 use cairn_sql_catalog::functions::constraint_by_name;
@@ -19,8 +19,8 @@ use cairn_sql_catalog::sharding::is_cross_shard;
 use cairn_sql_catalog::spaces::engine_options;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::Client;
-use cairn_sql_exec::execute::stages;
 use cairn_sql_exec::execute::statements::Completed;
+use cairn_sql_exec::execute::{select, stages};
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_short::{Stop, ddl as data};
@@ -126,6 +126,12 @@ impl DdlContext<'_> {
         for statistics in &new.statistics {
             let oid = self.edit.new_oid().map_err(stop_from_catalog_error)?.0;
             table.statistics.push(Arc::new(Statistics { oid, ..statistics.clone() }));
+            let subject = |oid| Subject { class: class::STATISTICS, object: Oid(oid), part: 0 };
+            if let Some(text) =
+                self.catalog().comment(subject(statistics.oid)).filter(|_| !table.is_temporary()).map(str::to_owned)
+            {
+                self.edit.comment(subject(oid), Some(&text)).map_err(stop_from_catalog_error)?;
+            }
         }
         let table = self.edit.put_table(table).map_err(stop_from_catalog_error)?;
         for (part, text) in &new.comments {
@@ -344,7 +350,17 @@ pub(crate) async fn create_table_as(
         let materialized = matches!(new.kind, TableKind::Materialized(_));
         return Ok(Completed::tag(if materialized { "CREATE MATERIALIZED VIEW" } else { "CREATE TABLE AS" }));
     }
-    let staged = Box::pin(stages::materialize_staged_query(backend, query, prepared, params, deadline)).await?;
+    let mut staged = Box::pin(stages::materialize_staged_query(backend, query, prepared, params, deadline)).await?;
+    if staged.is_none()
+        && prepared.tables().is_empty()
+        && prepared.bound.as_ref().is_some_and(|bound| bound.flags.system)
+    {
+        // A query of the system catalogs must not find the new table.
+        let fragment = |query: Query| stages::statement_fragment(prepared, Statement::Query(Box::new(query)));
+        let inner = fragment(query.clone())?;
+        let rows = Box::pin(select::collect_query(backend, &inner, params, deadline)).await?.rows;
+        staged = Some(fragment(Query::of_rows(query.columns.clone(), rows.into()))?);
+    }
     let created = Cell::new(None);
     let change = |ddl: &mut DdlContext<'_>| {
         created.set(Some(ddl.new_table(new)?.oid));

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use cairn_sql_binder::partition_index_name;
 use cairn_sql_catalog::Oid;
+use cairn_sql_catalog::generated_names::{first_free, join_column_names};
 use cairn_sql_catalog::partition::ColumnMap;
 use cairn_sql_catalog::schema::{Check, ForeignKey, Index, IndexColumn, IndexKey, Relation, Table, TableKey};
 use cairn_sql_catalog::trigger::Trigger;
@@ -185,7 +186,11 @@ fn inherit_primary_key(
 /// Attaches an equivalent index of the partition to the parent's, or else builds one.
 fn inherit_index(ddl: &mut DdlContext<'_>, partition: Oid, wanted: Index) -> Result<(), Stop> {
     let mut table = ddl.table(partition)?;
-    let is_free = |own: &&Arc<Index>| table.parent_object(own.oid).is_none() && is_equivalent(own, &wanted);
+    let is_free = |own: &&Arc<Index>| {
+        table.parent_object(own.oid).is_none()
+            && is_equivalent(own, &wanted)
+            && ddl.catalog().is_index_valid(&table, own.oid)
+    };
     let own = match table.indexes.iter().find(is_free).map(|own| own.oid) {
         Some(own) => own,
         None => {
@@ -261,9 +266,10 @@ fn inherit_foreign_key(
         let link = (own.oid, key.oid);
         return put_partition(ddl, changed, Some(link)).map(drop);
     }
-    let is_taken = |name: &String| cairn_sql_catalog::functions::constraint_by_name(&table, name).is_some();
-    let names = std::iter::once(key.name.to_string()).chain((1..).map(|number| format!("{}{number}", key.name)));
-    let name = { names }.find(|name| !is_taken(name)).unwrap_or_default().into();
+    let is_taken = |name: &str| cairn_sql_catalog::functions::constraint_by_name(&table, name).is_some();
+    let label = join_column_names(wanted.columns.iter().map(|at| &*table.columns[*at].name));
+    let name =
+        if is_taken(&key.name) { first_free((&table.name, &label), "fkey", is_taken).into() } else { key.name.clone() };
     let own = ForeignKey { oid: ddl.edit.new_oid().map_err(stop_from_catalog_error)?, name, ..wanted };
     changed.foreign_keys.push(own.clone());
     let table = put_partition(ddl, changed, Some((own.oid, key.oid)))?;

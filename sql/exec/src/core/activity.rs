@@ -545,7 +545,8 @@ impl Core {
             let (database, process) = (session.database.oid, session.process);
             HeldLock { what, database, process, mode, waits_since: waits.then_some(since) }
         };
-        let id = |txn: TxnId| Locked::Transaction(txn.0 as u32);
+        let assigned = |txn: &TxnId| self.transaction_ids.borrow().assigned(owners.get(txn)?.process);
+        let id = |txn: TxnId| Locked::Transaction(assigned(&txn).unwrap_or(txn.0 as u32));
         let mut locks = Vec::new();
         for session in sessions.iter().filter(|session| session.state.get() != ActivityState::Idle) {
             locks.push(lock(session, Locked::Virtual, "ExclusiveLock", false));
@@ -553,6 +554,7 @@ impl Core {
         let mut writers: FxHashSet<TxnId> = seen.owners.iter().map(|(txn, _)| *txn).collect();
         let writes_remotely = |txn: &TxnId| owners.get(txn).is_some_and(|own| own.remote_writes.borrow().0 == *txn);
         writers.extend(seen.each.iter().map(|held| held.txn).filter(writes_remotely));
+        writers.extend(owners.keys().copied().filter(|txn| assigned(txn).is_some()));
         for (txn, session) in writers.iter().filter_map(|txn| Some((*txn, *owners.get(txn)?))) {
             locks.push(lock(session, id(txn), "ExclusiveLock", false));
         }
@@ -640,6 +642,15 @@ pub fn take_activity_snapshot(backend: &mut Backend, prepared: &Prepared) {
     let Some(flags) = prepared.bound.as_ref().map(|bound| bound.flags).filter(|flags| flags.sessions) else {
         return;
     };
+    if flags.locks && prepared.query().is_some() {
+        // Assigns the transaction's ID if the query asks for it, so that the query finds its lock.
+        crate::transaction::ids::results_for_pool(
+            &backend.core,
+            (backend.process, backend.settings.decoded().eval.statement_start),
+            backend.transaction_modes(),
+            prepared,
+        );
+    }
     let reader = flags.activity_reader.map(|role| backend.shared_catalog().identity(role, backend.database.oid));
     let reader = reader.unwrap_or_else(|| backend.session_identity().identity);
     let mut snapshot = backend.core.activity_snapshot(

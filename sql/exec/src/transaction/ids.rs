@@ -76,6 +76,11 @@ impl TransactionIds {
         self.completed.push_back(Completed { id, at, xmax: xmax.max(id + 1), commit });
     }
 
+    /// Returns the ID of a session's transaction as an `xid`, if it has one.
+    pub(crate) fn assigned(&self, process: i32) -> Option<u32> {
+        self.running.get(&process)?.id.map(|id| id as u32)
+    }
+
     /// Passes a session's ID on to its prepared transaction.
     pub(super) fn prepare(&mut self, process: i32, prepared: i32) {
         if let Some(own) = self.running.remove(&process) {

@@ -2,8 +2,8 @@
 
 use super::walk::queries;
 use super::{
-    Alias, Assignment, Body, Cte, Distinct, Expr, GroupItem, Insert, JoinCondition, MergeAction, ObjectName, Query,
-    Select, Statement, TableRef, TableRefKind, With,
+    Alias, Assignment, Body, Cte, Distinct, Expr, ExprKind, GroupItem, Insert, JoinCondition, MergeAction, ObjectName,
+    Query, Select, Statement, TableRef, TableRefKind, With,
 };
 use crate::lexer::token::Pos;
 
@@ -15,16 +15,33 @@ pub fn tables<'a>(query: &'a Query, visit: &mut dyn FnMut(&'a ObjectName) -> boo
 
 /// Like [`tables`], but also passes each reference's alias.
 pub fn tables_as<'a>(query: &'a Query, visit: &mut dyn FnMut(&'a ObjectName, Option<&'a Alias>) -> bool) {
-    Walk { hidden: Vec::new(), visit, done: false }.query(query);
+    Walk { hidden: Vec::new(), visit, done: false, positional: Vec::new() }.query(query);
 }
 
 /// Like [`tables`], for the query or the data-modifying statement of a CTE.
 #[doc(hidden)]
 pub fn tables_of_cte<'a>(cte: &'a Cte, visit: &mut dyn FnMut(&'a ObjectName) -> bool) {
-    let mut walk = Walk { hidden: Vec::new(), visit: &mut |name, _| visit(name), done: false };
+    let mut walk = Walk { hidden: Vec::new(), visit: &mut |name, _| visit(name), done: false, positional: Vec::new() };
     match &cte.write {
         Some(write) => walk.write(write),
         None => walk.query(&cte.query),
+    }
+}
+
+/// Returns the positions of the joined relations whose columns the query uses by position: through `*`, or through the
+/// column aliases of a join.
+#[doc(hidden)]
+pub fn positional_tables(query: &Query) -> Vec<Pos> {
+    let mut walk = Walk { hidden: Vec::new(), visit: &mut |_, _| true, done: false, positional: Vec::new() };
+    walk.query(query);
+    walk.positional
+}
+
+fn joined_tables(table: &TableRef, found: &mut Vec<Pos>) {
+    match &table.kind {
+        TableRefKind::Table(name) => found.push(name.pos()),
+        TableRefKind::Join(join) => [&join.left, &join.right].into_iter().for_each(|side| joined_tables(side, found)),
+        _ => {}
     }
 }
 
@@ -39,7 +56,7 @@ pub fn first_read(query: &Query, name: &str) -> Option<Pos> {
 pub fn first_read_in(table: &TableRef, name: &str) -> Option<Pos> {
     let mut found = None;
     let visit = &mut |table: &ObjectName, _: Option<&Alias>| note(table, name, &mut found);
-    Walk { hidden: Vec::new(), visit, done: false }.table(table);
+    Walk { hidden: Vec::new(), visit, done: false, positional: Vec::new() }.table(table);
     found
 }
 
@@ -63,6 +80,8 @@ struct Walk<'a, 'v> {
     hidden: Vec<&'a str>,
     visit: &'v mut dyn FnMut(&'a ObjectName, Option<&'a Alias>) -> bool,
     done: bool,
+    /// See [`positional_tables`].
+    positional: Vec<Pos>,
 }
 
 impl<'a> Walk<'a, '_> {
@@ -139,7 +158,11 @@ impl<'a> Walk<'a, '_> {
     }
 
     fn select(&mut self, select: &'a Select) {
+        let has_star = select.targets.iter().any(|target| matches!(target.expr.kind, ExprKind::Star(_)));
         for table in &select.from {
+            if has_star && (select.from.len() > 1 || matches!(table.kind, TableRefKind::Join(_))) {
+                joined_tables(table, &mut self.positional);
+            }
             self.table(table);
         }
         if let Distinct::On(keys) = &select.distinct {
@@ -175,6 +198,9 @@ impl<'a> Walk<'a, '_> {
             TableRefKind::Function { calls, .. } => self.exprs(calls.iter().map(|function| &function.call)),
             TableRefKind::Sample(sample) => self.name(&sample.table, table.alias.as_ref()),
             TableRefKind::Join(join) => {
+                if table.alias.as_ref().is_some_and(|alias| !alias.columns.is_empty()) {
+                    joined_tables(table, &mut self.positional);
+                }
                 self.table(&join.left);
                 self.table(&join.right);
                 if let JoinCondition::On(condition) = &join.condition {

@@ -1,7 +1,7 @@
 //! The `pg_proc` rows of type I/O functions (`typinput`, `typoutput`, `typreceive`, `typsend`). Drivers use their names
 //! and OIDs to classify types, as in `typinput = 'array_in'::regproc`. These rows are only metadata: [`super::input`]
 //! and the related functions do the conversions. The support functions that `pg_ts_parser` and `pg_ts_template`
-//! name are listed in the same way.
+//! name, and the functions of internal triggers, are listed in the same way.
 
 /// One I/O function.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,6 +35,19 @@ pub fn by_oid(oid: u32) -> Option<IoFunction> {
 const FUNCTIONS: &[(u32, &str, &[u32], u32)] = &[
     (3816, "array_typanalyze", &[2281], 16),
     (6179, "array_subscript_handler", &[2281], 2281),
+    (1250, "unique_key_recheck", &[], 2279),
+    (1644, "RI_FKey_check_ins", &[], 2279),
+    (1645, "RI_FKey_check_upd", &[], 2279),
+    (1646, "RI_FKey_cascade_del", &[], 2279),
+    (1647, "RI_FKey_cascade_upd", &[], 2279),
+    (1648, "RI_FKey_restrict_del", &[], 2279),
+    (1649, "RI_FKey_restrict_upd", &[], 2279),
+    (1650, "RI_FKey_setnull_del", &[], 2279),
+    (1651, "RI_FKey_setnull_upd", &[], 2279),
+    (1652, "RI_FKey_setdefault_del", &[], 2279),
+    (1653, "RI_FKey_setdefault_upd", &[], 2279),
+    (1654, "RI_FKey_noaction_del", &[], 2279),
+    (1655, "RI_FKey_noaction_upd", &[], 2279),
     (31, "byteaout", &[17], 2275),
     (33, "charout", &[18], 2275),
     (34, "namein", &[2275], 19),

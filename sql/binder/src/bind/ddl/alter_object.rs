@@ -44,7 +44,9 @@ pub(super) fn alter_non_table(
                 let notice = cairn_sql_parser::Notice::new(SqlState::WARNING, notice);
                 changed = Ddl::Nothing { notice, tag };
             }
-            AlterAction::SetLogged(_) if kind == "sequences" => {}
+            AlterAction::SetLogged(_) if kind == "sequences" => {
+                binder.notice(format!("sequence \"{}\" is always logged", name.last()));
+            }
             other => return Err(unsupported_action(other, name, kind)),
         }
     }

@@ -133,7 +133,16 @@ pub(super) fn copy_like_constraints(
         let label = join_column_names(names.chain(own.expressions.iter().map(|_| "expr")));
         let name = choose_relation_name(binder, table.schema, (&table.name, &label), "stat", used_names);
         let columns = own.columns.iter().map(|column| at(*column)).collect::<Result<_, _>>()?;
-        table.statistics.push(Statistics { name, columns, schema: table.schema.0, target: None, ..(**own).clone() });
+        // Until the copy is created, its OID is that of the object whose comment it takes.
+        let oid = if like.include.comments { own.oid } else { 0 };
+        table.statistics.push(Statistics {
+            oid,
+            name,
+            columns,
+            schema: table.schema.0,
+            target: None,
+            ..(**own).clone()
+        });
     }
     if !like.include.indexes {
         return Ok(());

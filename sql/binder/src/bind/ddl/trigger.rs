@@ -282,6 +282,10 @@ pub(super) fn set_triggers_enabled(
 
 fn existing_trigger<'t>(table: &'t Table, name: &Name) -> Result<&'t Arc<Trigger>, SqlError> {
     table.triggers.iter().find(|own| *own.name == *name.text).ok_or_else(|| {
+        if matches!(name.text.split_once("_ConstraintTrigger_"), Some(("RI" | "PK" | "Unique", _))) {
+            return SqlError::unsupported("changing an internal trigger")
+                .hint("DISABLE TRIGGER ALL disables the foreign keys of a table.");
+        }
         let message = format!("trigger \"{}\" for table \"{}\" does not exist", name.text, table.name);
         SqlError::new(SqlState::UNDEFINED_OBJECT, message)
     })

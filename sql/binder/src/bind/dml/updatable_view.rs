@@ -246,19 +246,22 @@ fn expand_updatable_view(
     Ok((table, rel, UpdatableView { name, schema: view.schema, columns, filter, is_barrier, access, checks, old_rows }))
 }
 
-/// Returns the updatable columns of a new view, or the reason why it is not updatable. The list is empty if
+/// Why a view allows only DELETE.
+pub(crate) const NO_UPDATABLE_COLUMNS: &str = "Views that have no updatable columns are not automatically updatable.";
+
+/// Returns the updatable columns of a new view, or the reason why it is not updatable. Returns `None` if
 /// the view is simple, but only INSTEAD OF triggers could make the view below it updatable.
 pub(crate) fn writable_columns(
     binder: &Binder<'_>,
     query: Query,
     source: &ViewSource,
-) -> Result<Vec<usize>, &'static str> {
+) -> Result<Option<Vec<usize>>, &'static str> {
     let (mut from, _, targets) = select_parts(query)?;
     let below = match from.pop().filter(|_| from.is_empty()) {
         Some(FromItem::Table { table, .. }) if table.materialized().is_none() => None,
         Some(FromItem::Subquery { .. }) => {
             let view = view_read(binder, source).ok_or(NOT_SINGLE)?;
-            let Some(writable) = &view.writable else { return Ok(Vec::new()) };
+            let Some(writable) = &view.writable else { return Ok(None) };
             Some(writable.clone())
         }
         _ => return Err(NOT_SINGLE),
@@ -268,10 +271,9 @@ pub(crate) fn writable_columns(
         _ => false,
     };
     let writable = targets.iter().enumerate().filter(|(_, value)| is_writable(value)).map(|(at, _)| at);
-    let writable: Vec<usize> = writable.collect();
-    match writable.is_empty() {
-        true => Err("Views that have no updatable columns are not automatically updatable."),
-        false => Ok(writable),
+    match targets.iter().any(|value| matches!(value, Expr::Column(..))) {
+        true => Ok(Some(writable.collect())),
+        false => Err(NO_UPDATABLE_COLUMNS),
     }
 }
 

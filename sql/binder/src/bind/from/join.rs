@@ -22,6 +22,8 @@ pub(super) fn bind_join(
     alias: Option<&Alias>,
     visible: &[ScopeItem],
 ) -> Result<(FromItem, Vec<ScopeItem>), SqlError> {
+    let enclosing = binder.level().in_join_with_aliases;
+    binder.level().in_join_with_aliases |= alias.is_some_and(|alias| !alias.columns.is_empty());
     let (left, left_scope) = bind_table_ref(binder, &join.left, visible)?;
     // The right side may refer to the left side laterally, except in a RIGHT or FULL join.
     let reachable = !matches!(join.kind, ast::JoinKind::Right | ast::JoinKind::Full);
@@ -30,6 +32,7 @@ pub(super) fn bind_join(
         siblings.extend(left_scope.iter().cloned());
     }
     let (right, right_scope) = bind_table_ref(binder, &join.right, &siblings)?;
+    binder.level().in_join_with_aliases = enclosing;
     check_duplicate_names(&left_scope, &right_scope)?;
     let kind = match join.kind {
         ast::JoinKind::Inner => JoinKind::Inner,

@@ -11,7 +11,7 @@
 use std::sync::Arc;
 
 use cairn_sql_catalog::schema::{Relation, View, ViewRead};
-use cairn_sql_types::{SqlError, SqlState};
+use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
 
 use super::{bind_relation_item, make_scope_item};
 use crate::bind::Binder;
@@ -61,10 +61,17 @@ pub(super) fn bind_view_dependency(
         };
         let mut known = Vec::with_capacity(read.columns.len());
         for (number, (at, name)) in read.columns.iter().enumerate() {
+            let alias = alias.and_then(|alias| alias.columns.get(number));
+            let name = alias.map_or_else(|| name.clone(), |alias| Arc::from(&*alias.text));
             if let Some(column) = scope.columns.iter().find(|column| position(column) == Some(*at)) {
-                let alias = alias.and_then(|alias| alias.columns.get(number));
-                let name = alias.map_or_else(|| name.clone(), |alias| Arc::from(&*alias.text));
                 known.push(ScopeColumn { name, ..column.clone() });
+            } else if binder.level().in_join_with_aliases {
+                // A dropped column keeps its place, so that the join's aliases do not shift.
+                known.push(ScopeColumn {
+                    name,
+                    expr: Expr::Const(Datum::Null, Type::plain(TypeId::TEXT)),
+                    source: None,
+                });
             }
         }
         scope.row = Some(std::mem::replace(&mut scope.columns, known).into());

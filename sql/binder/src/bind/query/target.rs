@@ -11,7 +11,7 @@ use super::select::TargetEntry;
 use crate::bind::expr::coerce::resolve_unknown;
 use crate::bind::expr::user_types::expand_attributes;
 use crate::bind::expr::{bind_expr, bind_value};
-use crate::bind::references::qualifier_of;
+use crate::bind::references::{qualifier_of, record_implied};
 use crate::bind::routine::body::bind_parameter_ref;
 use crate::bind::row_security::cell_expiry::unmasked;
 use crate::bind::scope::{FoundColumn, ScopeColumn, find_item, find_unqualified, record_column_use};
@@ -157,7 +157,13 @@ fn rewrite_star(binder: &mut Binder<'_>, parts: &[Name], columns: &[ItemColumn],
         names.push(column.name.clone());
         is_identified.then(|| names.iter().map(|name| quote_ident(name)).collect::<Vec<_>>().join("."))
     };
-    let Some(list) = columns.iter().map(one).collect::<Option<Vec<String>>>() else { return };
+    let Some(list) = columns.iter().map(one).collect::<Option<Vec<String>>>() else {
+        // The `*` remains in the text, so no name records that the view depends on these columns.
+        if binder.view_bindings.is_some() {
+            record_implied(binder, columns.iter().filter_map(|(_, column)| column.source));
+        }
+        return;
+    };
     match &star.kind {
         TokenKind::Operator(symbol) if &**symbol == "*" => binder.edit(pos, star.end, list.join(", ")),
         TokenKind::Word(word) if &**word == "table" => {
@@ -169,7 +175,7 @@ fn rewrite_star(binder: &mut Binder<'_>, parts: &[Name], columns: &[ItemColumn],
 }
 
 /// Returns the relation and attribute number of a plain column reference, for RowDescription.
-fn source_of(binder: &Binder<'_>, expr: &Expr) -> Option<(Oid, i16)> {
+pub(crate) fn source_of(binder: &Binder<'_>, expr: &Expr) -> Option<(Oid, i16)> {
     let Expr::Column(rel, column, _) = unmasked(expr) else { return None };
     let mut columns = binder.levels.iter().flat_map(|level| &level.items).flat_map(|item| &item.columns);
     columns

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use cairn_sql_catalog::functions::{Facts, reg_in};
-use cairn_sql_catalog::{Catalog, Oid};
+use crate::functions::{Facts, reg_in};
+use crate::{Catalog, Oid};
 use cairn_sql_types::kernel::{EvalContext, EvalSettings, Function, Host};
 use cairn_sql_types::text_search::definition::TextSearch;
 use cairn_sql_types::user::UserType;
@@ -47,7 +47,7 @@ impl Host for NoSession<'_> {
 }
 
 /// Calls `f` with PostgreSQL's default settings in UTC, and the database's `LC_CTYPE`.
-pub(crate) fn with<T>(catalog: &Catalog, f: impl FnOnce(&EvalContext<'_>) -> T) -> T {
+pub fn with<T>(catalog: &Catalog, f: impl FnOnce(&EvalContext<'_>) -> T) -> T {
     let ascii_ctype = catalog.home.ascii_ctype;
     let settings = EvalSettings { time_zone: Zone::Fixed(0), ascii_ctype, ..EvalSettings::default() };
     f(&EvalContext { settings: &settings, host: &NoSession(catalog) })
