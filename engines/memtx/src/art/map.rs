@@ -38,7 +38,10 @@ impl Map {
         direction: Direction,
         guard: &'g Guard,
     ) -> Option<VersionRef<'g>> {
-        self.tree.walk(from, direction, guard).next()
+        match (from, direction) {
+            (Bound::Included(key), Direction::Backward) => self.tree.floor(key, guard),
+            _ => self.tree.walk(from, direction, guard).next(),
+        }
     }
 
     /// Adds or replaces an entry. `owner` is the handle of the map's space.

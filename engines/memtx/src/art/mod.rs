@@ -22,6 +22,7 @@
 mod build;
 mod bytes;
 mod edge;
+mod floor;
 mod history;
 mod insert;
 mod laid_out;

@@ -317,6 +317,33 @@ impl<'g> NodeRef<'g> {
         }
     }
 
+    /// Returns the greatest byte of [`Self::bytes_present`] below `bound`, which is at most 256.
+    #[inline]
+    pub(crate) fn last_byte_below(self, bound: u16) -> Option<u8> {
+        let last = bound.checked_sub(1)? as u8;
+        let greatest = |keys: &[u8]| {
+            // A byte above `last` wraps to a distance above `last`.
+            last.checked_sub(keys.iter().map(|byte| last.wrapping_sub(*byte)).min()?)
+        };
+        match self.body() {
+            Body::Four(node) => {
+                let used = node.header.used.load(Ordering::Acquire) as usize;
+                greatest(&node.keys.load(Ordering::Relaxed).to_le_bytes()[..used])
+            }
+            Body::Sixteen(node) => {
+                let used = node.header.used.load(Ordering::Acquire) as usize;
+                let words = node.keys.each_ref().map(|word| word.load(Ordering::Relaxed).to_le_bytes());
+                greatest(&words.as_flattened()[..used])
+            }
+            Body::FortyEight(node) => (0..=last / 64).rev().find_map(|word| {
+                let mask = if word == last / 64 { u64::MAX >> (63 - last % 64) } else { u64::MAX };
+                let present = node.present[usize::from(word)].load(Ordering::Acquire) & mask;
+                Some(word * 64 + present.checked_ilog2()? as u8)
+            }),
+            Body::Full(_) => Some(last),
+        }
+    }
+
     /// Returns the bytes that may have a child now, which for a Node256 is all of them.
     pub(crate) fn bytes_present(self) -> ByteSet {
         match self.body() {

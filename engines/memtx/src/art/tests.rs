@@ -69,6 +69,8 @@ impl Bed {
 
     fn get(&self, key: &[u8], at: u64) -> Option<Vec<u8>> {
         let guard = pin();
+        let first = self.tree.walk(Bound::Included(key), Direction::Backward, &guard).next();
+        assert_eq!(self.tree.floor(key, &guard).map(VersionRef::key), first.map(VersionRef::key));
         self.tree.find(key, &guard)?.visible(Timestamp(at))?.row().map(<[u8]>::to_vec)
     }
 

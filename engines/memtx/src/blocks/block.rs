@@ -133,6 +133,15 @@ impl<'g> Block<'g> {
         let Some(suffix) = key.strip_prefix(self.prefix) else {
             return Err(if key < self.prefix { 0 } else { self.len });
         };
+        // The keys of consecutive integers differ only in their last bytes.
+        match (self.suffixes.width, suffix) {
+            (1, [byte]) => return self.suffixes.bytes.binary_search(byte),
+            (2, &[high, low]) => {
+                let (pairs, wanted) = (self.suffixes.bytes.as_chunks().0, u16::from_be_bytes([high, low]));
+                return pairs.binary_search_by_key(&wanted, |pair| u16::from_be_bytes(*pair));
+            }
+            _ => {}
+        }
         let (mut low, mut high) = (0, self.len);
         while low < high {
             let middle = low.midpoint(high);
