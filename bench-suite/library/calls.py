@@ -9,7 +9,7 @@ import cairn.dbapi2
 import cairn.sqlite3
 
 ROWS = 5000
-ROUNDS = 11
+ROUNDS = 21
 
 
 def measure(con: Any, first: int) -> tuple[float, float]:
@@ -32,7 +32,8 @@ def main() -> None:
     rounds = [{name: measure(con, number * ROWS) for name, con in connections.items()} for number in range(ROUNDS)]
     for name in connections:
         insert, read = (statistics.median(times[name][at] for times in rounds) for at in range(2))
-        print(f"{name}: executemany row {insert:.1f} us, point read {read:.1f} us")
+        ratios = [statistics.median(times[name][at] / times["sqlite3"][at] for times in rounds) for at in range(2)]
+        print(f"{name}: executemany row {insert:.1f} us ({ratios[0]:.2f}), point read {read:.1f} us ({ratios[1]:.2f})")
 
 
 if __name__ == "__main__":

@@ -31,11 +31,13 @@ static void require(int condition, const char *problem) {
     }
 }
 
-static double now(void) {
+static double seconds_of(clockid_t clock) {
     struct timespec time;
-    clock_gettime(CLOCK_MONOTONIC, &time);
+    clock_gettime(clock, &time);
     return time.tv_sec + time.tv_nsec / 1e9;
 }
+
+static double now(void) { return seconds_of(CLOCK_MONOTONIC); }
 
 /* The result is valid until the thread's next call. */
 __attribute__((format(printf, 1, 2))) static const char *format(const char *pattern, ...) {
@@ -79,6 +81,50 @@ static sqlite3 *connect_sqlite(void) {
     return db;
 }
 
+/* Runs Cairn's statement, or SQLite's if that is NULL. */
+static void execute(cairn_stmt *prepared, sqlite3_stmt *statement, long key, int inserts) {
+    if (prepared) {
+        const cairn_value *row;
+        cairn_rows *rows = cairn_execute(prepared, &(cairn_value){.kind = CAIRN_INTEGER, .as.integer = key}, 1, 1, 0, NULL);
+        require(cairn_row_count(rows) == 1, "a Cairn statement failed");
+        require(inserts || (cairn_fetch(rows, &row, NULL) == 1 && row->length), "Cairn returned no value");
+        cairn_rows_close(rows);
+    } else {
+        sqlite3_bind_int64(statement, 1, key);
+        require(sqlite3_step(statement) == (inserts ? SQLITE_DONE : SQLITE_ROW), "a SQLite statement failed");
+        require(inserts || sqlite3_column_text(statement, 0), "SQLite returned no value");
+        sqlite3_reset(statement);
+    }
+}
+
+static const char *load_script(void) {
+    return format("CREATE TABLE t (k integer PRIMARY KEY, v text); WITH RECURSIVE n (k) AS (SELECT 1 UNION ALL "
+                  "SELECT k + 1 FROM n WHERE k < %d) INSERT INTO t SELECT k, 'value' FROM n", ROWS);
+}
+
+/* Returns the nanoseconds of the whole process's CPU for a point read in memory. Both libraries have their default
+ * settings, under which threads can share a connection. */
+static double read_cost(int subject, int reads) {
+    const char *sql = "SELECT v FROM t WHERE k = ?";
+    cairn_db *db = open_cairn(":memory:");
+    cairn_conn *conn = connect_cairn(db);
+    query(conn, load_script(), NULL, "INSERT");
+    cairn_stmt *prepared = subject == CAIRN ? cairn_prepare(conn, sql, NULL, 0, NULL) : NULL;
+    sqlite3 *sqlite;
+    sqlite3_stmt *statement = NULL;
+    require(!sqlite3_open(":memory:", &sqlite) && !sqlite3_exec(sqlite, load_script(), NULL, NULL, NULL) &&
+                !sqlite3_prepare_v2(sqlite, sql, -1, &statement, NULL),
+            "cannot load SQLite");
+    for (long key = 1; key <= ROWS; key++) execute(prepared, statement, key, 0);
+    unsigned seed = 0;
+    double began = seconds_of(CLOCK_PROCESS_CPUTIME_ID);
+    for (int i = 0; i < reads; i++) execute(prepared, statement, 1 + rand_r(&seed) % ROWS, 0);
+    double used = seconds_of(CLOCK_PROCESS_CPUTIME_ID) - began;
+    cairn_stmt_close(prepared), cairn_disconnect(conn), cairn_close(db, NULL);
+    sqlite3_finalize(statement), sqlite3_close(sqlite);
+    return used * 1e9 / reads;
+}
+
 typedef struct {
     int subject, inserts;
     unsigned seed;
@@ -99,18 +145,7 @@ static void *work(void *argument) {
     pthread_barrier_wait(worker->start);
     for (double end = now() + milliseconds / 1e3; now() < end; operations++) {
         long key = worker->inserts ? __atomic_add_fetch(&next_key, 1, __ATOMIC_RELAXED) : 1 + rand_r(&seed) % ROWS;
-        if (conn) {
-            const cairn_value *row;
-            cairn_rows *rows = cairn_execute(prepared, &(cairn_value){.kind = CAIRN_INTEGER, .as.integer = key}, 1, 1, 0, NULL);
-            require(cairn_row_count(rows) == 1, "a Cairn statement failed");
-            require(worker->inserts || (cairn_fetch(rows, &row, NULL) == 1 && row->length), "Cairn returned no value");
-            cairn_rows_close(rows);
-        } else {
-            sqlite3_bind_int64(statement, 1, key);
-            require(sqlite3_step(statement) == (worker->inserts ? SQLITE_DONE : SQLITE_ROW), "a SQLite statement failed");
-            require(worker->inserts || sqlite3_column_text(statement, 0), "SQLite returned no value");
-            sqlite3_reset(statement);
-        }
+        execute(prepared, statement, key, worker->inserts);
     }
     worker->operations = operations;
     pthread_barrier_wait(worker->start);
@@ -215,11 +250,12 @@ int main(int count, char **arguments) {
             "cannot create a directory");
     printf("Cairn %s, SQLite %s, %ld processors\n", cairn_version(), sqlite3_libversion(), sysconf(_SC_NPROCESSORS_ONLN));
 
+    compare("CPU ns per point read in memory", "SQLite", read_cost, 10 * ROWS);
+
     database = open_cairn("cairn");
     cairn_conn *conn = connect_cairn(database);
     sqlite3 *sqlite = connect_sqlite();
-    const char *load = format("CREATE TABLE t (k integer PRIMARY KEY, v text); WITH RECURSIVE n (k) AS (SELECT 1 UNION ALL "
-                              "SELECT k + 1 FROM n WHERE k < %d) INSERT INTO t SELECT k, 'value' FROM n", ROWS);
+    const char *load = load_script();
     query(conn, load, NULL, "INSERT");
     require(!sqlite3_exec(sqlite, load, NULL, NULL, NULL), "cannot load SQLite");
     compare("point reads/s, 1 thread", "SQLite", throughput, 1);

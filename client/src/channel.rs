@@ -31,6 +31,8 @@ pub trait Channel: Send {
     fn remember(&self) -> Option<usize>;
 
     /// Runs such a statement on the calling thread, without messages. The empty `rows` gets the values of its result.
+    ///
+    /// A write accepts the values of several executions. Its row count is then the number of those that it has run.
     fn repeat(&self, number: usize, values: &[Value<'_>], rows: &mut Vec<u8>) -> Repeated;
 }
 

@@ -22,6 +22,12 @@ use crate::{
 const VARIANTS_MAX: usize = 64;
 /// The consecutive executions of a batch that are sent one by one, because the database may then repeat the rest.
 const LONE_EXECUTIONS_MAX: usize = 3;
+/// The database repeats writes in groups once this many consecutive executions have each written a row. Any other
+/// outcome ends a group, and wastes the conversion of its remaining values.
+const GROUP_EXECUTIONS_MIN: usize = 8;
+/// The limits of a group, which holds the core.
+const GROUP_EXECUTIONS_MAX: usize = 64;
+const GROUP_BYTES_MAX: usize = 32 << 10;
 /// A longer statement may need the large stack of a core.
 const DIRECT_SQL_BYTES_MAX: usize = 2 << 10;
 const KEPT_BUFFER_BYTES: usize = 64 << 10;
@@ -69,8 +75,16 @@ impl<'a> Value<'a> {
     }
 
     /// Identifies the representative of a value that is not JSON.
+    #[inline]
     fn class(self) -> Option<u8> {
         if matches!(self, Self::Json(_)) { None } else { self.representative().bytes().next() }
+    }
+
+    fn bytes(self) -> usize {
+        match self {
+            Self::Text(bytes) | Self::Bytes(bytes) => bytes.len(),
+            _ => size_of::<i64>(),
+        }
     }
 
     fn write(self, output: &mut Vec<u8>) -> Result<()> {
@@ -136,6 +150,16 @@ impl Variant {
     fn accepts(&self, row: &[Value<'_>]) -> bool {
         row.iter().map(|value| value.class()).eq(self.classes.iter().copied())
     }
+
+    /// Returns how many of the first executions of `values` can form a group.
+    fn group_length(&self, values: &[Value<'_>], executions_max: usize) -> usize {
+        let mut bytes = 0;
+        let fits = |row: &&[Value<'_>]| {
+            bytes += row.iter().map(|value| value.bytes()).sum::<usize>();
+            bytes <= GROUP_BYTES_MAX && self.accepts(row)
+        };
+        values.chunks_exact(self.classes.len()).take(executions_max).take_while(fits).count()
+    }
 }
 
 /// A variant that the database can repeat, and the constant parts of its reply.
@@ -155,6 +179,8 @@ pub struct TypedStatement {
     is_query: bool,
     is_direct: bool,
     variants: Vec<Variant>,
+    /// The number of consecutive repeated executions that have each written a row, up to the size of a group.
+    streak: usize,
     /// The connection's declarations from which the variants derive, and when they expire.
     validity: (Arc<()>, Instant),
     columns: Option<Arc<[Column]>>,
@@ -183,6 +209,7 @@ impl TypedStatement {
             is_query,
             is_direct: is_data && sql.len() <= DIRECT_SQL_BYTES_MAX,
             variants: Vec::new(),
+            streak: 0,
             validity: (Arc::default(), Instant::now()),
             columns: None,
             request: Vec::new(),
@@ -199,6 +226,20 @@ impl TypedStatement {
         rows: usize,
         bytes_max: usize,
     ) -> Result<Reply> {
+        let mut reply = Reply::default();
+        self.execute_into(connection, types, values, rows, bytes_max, &mut reply).map(|()| reply)
+    }
+
+    /// Like [`Self::execute`], but overwrites `reply`, whose allocations it reuses.
+    pub fn execute_into(
+        &mut self,
+        connection: &mut Connection,
+        types: &mut UserTypes,
+        values: &[Value<'_>],
+        rows: usize,
+        bytes_max: usize,
+        reply: &mut Reply,
+    ) -> Result<()> {
         let now = Instant::now();
         let is_current = Arc::ptr_eq(&self.validity.0, &connection.declarations.identity) && now < self.validity.1;
         if !is_current {
@@ -206,7 +247,7 @@ impl TypedStatement {
             self.validity = (connection.declarations.identity.clone(), now + CACHE_TIME);
         }
         let width = if rows == 1 { values.len() } else { values.len().checked_div(rows).unwrap_or(0) };
-        let mut reply = Reply { discards_rows: rows != 1, ..Reply::default() };
+        reply.reset(rows != 1);
         // Outside a block, a batch is one transaction only as one request.
         let can_split = rows > 1
             && self.is_direct
@@ -216,8 +257,8 @@ impl TypedStatement {
         let (mut done, mut lone) = (0, 0);
         while done < rows {
             let row = &values[done * width..][..width];
-            if self.repeat(connection, row, &mut reply)? {
-                lone = 0;
+            if let Some(executions) = self.repeat(connection, &values[done * width..rows * width], width, reply)? {
+                (done, lone) = (done + executions, 0);
             } else if can_split && lone < LONE_EXECUTIONS_MAX {
                 lone += 1;
                 if !is_current && done == 0 {
@@ -227,14 +268,14 @@ impl TypedStatement {
                 let one = self.execute(connection, types, row, 1, usize::MAX)?;
                 (reply.command, reply.count) = (one.command, one.count.map(|count| count + reply.count.unwrap_or(0)));
                 reply.notices.extend(one.notices);
+                done += 1;
             } else {
                 break;
             }
-            done += 1;
         }
         if done == rows && rows > 0 {
             reply.is_complete = true;
-            return Ok(reply);
+            return Ok(());
         }
 
         // Binding a statement can need the large stack of the core, which then caches the plan.
@@ -269,17 +310,17 @@ impl TypedStatement {
             let needs_core = is_direct && error.code() == "54001";
             self.is_direct &= !needs_core;
             return if is_idle && needs_core {
-                self.execute(connection, types, values, rows, bytes_max)
+                self.execute_into(connection, types, values, rows, bytes_max, reply)
             } else {
                 Err(error)
             };
         }
         self.columns.clone_from(&reply.columns);
         if let Some(parse) = parsed.filter(|_| is_direct && reply.is_complete) {
-            self.remember(connection, &parse, &reply);
+            self.remember(connection, &parse, reply);
         }
         reply.columns.take_if(|_| rows != 1);
-        Ok(reply)
+        Ok(())
     }
 
     /// Asks the database to remember the statement that has just produced `reply`.
@@ -292,35 +333,48 @@ impl TypedStatement {
         }
     }
 
-    /// Runs one execution without messages, and adds it to `reply`. Returns `false` if it must be sent instead.
+    /// Runs the first executions of `values` without messages, adds them to `reply`, and returns their number. Returns
+    /// `None` if the first must be sent instead. After zero, the next call runs it by itself.
     #[inline]
-    fn repeat(&mut self, connection: &mut Connection, given: &[Value<'_>], reply: &mut Reply) -> Result<bool> {
-        let Some(channel) = connection.channel().filter(|_| self.is_direct) else { return Ok(false) };
-        let named = self.named_values(given)?;
-        let row = named.as_deref().unwrap_or(given);
-        let variant = self.variants.iter_mut().find(|variant| variant.accepts(row));
-        let Some(Variant { remembered, .. }) = variant else { return Ok(false) };
-        let Some(Remembered { number, columns, command }) = &*remembered else { return Ok(false) };
+    fn repeat(
+        &mut self,
+        connection: &mut Connection,
+        values: &[Value<'_>],
+        width: usize,
+        reply: &mut Reply,
+    ) -> Result<Option<usize>> {
+        let Some(channel) = connection.channel().filter(|_| self.is_direct) else { return Ok(None) };
+        let named = self.named_values(&values[..width])?;
+        let row = named.as_deref().unwrap_or(&values[..width]);
+        let Some(variant) = self.variants.iter_mut().find(|variant| variant.accepts(row)) else { return Ok(None) };
+        let Some(Remembered { number, columns, command }) = &variant.remembered else { return Ok(None) };
         let is_idle = connection.transaction_status() == TransactionStatus::Idle;
         let needs_messages = if columns.is_some() { reply.discards_rows } else { is_idle };
         if needs_messages {
-            return Ok(false);
+            return Ok(None);
         }
-        let count = match channel.repeat(*number, row, &mut reply.data) {
+        let may_group = values.len() > width && named.is_none() && self.streak >= GROUP_EXECUTIONS_MIN;
+        let length = if may_group { variant.group_length(values, self.streak).max(1) } else { 1 };
+        let arguments = if length > 1 { &values[..length * width] } else { row };
+        let count = match channel.repeat(*number, arguments, &mut reply.data) {
             Repeated::Done(count) => Some(count),
             Repeated::Unfinished => finish(connection)?,
             Repeated::Declined => None,
             Repeated::Outdated => {
-                *remembered = None;
-                return Ok(false);
+                variant.remembered = None;
+                return Ok(None);
             }
         };
-        let Some(count) = count else { return Ok(false) };
+        self.streak = if count == Some(length as u64) { GROUP_EXECUTIONS_MAX.min(self.streak + length) } else { 0 };
+        let Some(count) = count else { return Ok((length > 1).then_some(0)) };
+        if reply.columns.as_ref().map(|own| own.as_ptr()) != columns.as_ref().map(|own| own.as_ptr()) {
+            reply.columns.clone_from(columns);
+        }
         if columns.is_some() {
-            (reply.columns, reply.rows) = (columns.clone(), count as usize);
+            reply.rows = count as usize;
         }
         (reply.command, reply.count) = (command.clone(), Some(reply.count.unwrap_or(0) + count));
-        Ok(true)
+        Ok(Some(if length > 1 { count as usize } else { 1 }))
     }
 
     /// Returns the value of each placeholder, if they have names.
@@ -402,6 +456,15 @@ pub struct Reply {
 }
 
 impl Reply {
+    /// Starts the reply of another statement. That statement replaces the columns, unless it discards its rows.
+    fn reset(&mut self, discards_rows: bool) {
+        self.columns.take_if(|_| discards_rows);
+        self.data.clear();
+        self.notices.clear();
+        (self.rows, self.count, self.error, self.command) = (0, None, None, Cow::Borrowed(""));
+        (self.is_complete, self.discards_rows) = (false, discards_rows);
+    }
+
     /// Returns the last command tag without its numbers.
     pub fn command(&self) -> &str {
         &self.command

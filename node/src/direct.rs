@@ -16,7 +16,7 @@
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read};
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -51,10 +51,25 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// The thread-local context of a core's tasks.
+struct TaskContext {
+    runtime: runtime::Handle,
+    threads: ThreadGroup,
+}
+
+impl TaskContext {
+    /// Runs `work`, which may poll a future of the core.
+    fn enter<T>(&self, work: impl FnOnce() -> T) -> T {
+        let _entered = self.runtime.enter();
+        // The thread must leave the group after a panic too.
+        self.threads.enter(|| catch_unwind(AssertUnwindSafe(work))).unwrap_or_else(|panic| resume_unwind(panic))
+    }
+}
+
 /// The right to use the state of a primary core.
 struct CoreLock {
     /// What a client enters before it polls. `None` once the core has stopped running tasks.
-    context: Mutex<Option<(runtime::Handle, ThreadGroup)>>,
+    context: Mutex<Option<TaskContext>>,
     /// Keeps a busy client from starving the core's thread.
     core_waits: AtomicBool,
 }
@@ -66,7 +81,7 @@ pub(crate) async fn share_core<T>(is_allowed: bool, threads: &ThreadGroup, tasks
     if !is_allowed {
         return tasks.await;
     }
-    let context = Mutex::new(Some((runtime::Handle::current(), threads.clone())));
+    let context = Mutex::new(Some(TaskContext { runtime: runtime::Handle::current(), threads: threads.clone() }));
     let core = Arc::new(CoreLock { context, core_waits: AtomicBool::new(false) });
     CORE_LOCK.set(Some(core.clone()));
     std::future::poll_fn(|task| {
@@ -248,18 +263,17 @@ fn wake(waker: Option<Waker>) {
 
 impl ClientEnd {
     /// Uses the connection on this thread. Returns `None` if only the core's thread may do that now, or after a panic.
-    fn with_served<T>(&self, work: impl FnOnce(&mut Served) -> T) -> Option<T> {
+    fn with_served<T>(&self, work: impl FnOnce(&mut Served, &TaskContext) -> T) -> Option<T> {
         let core = self.shared.core.get().filter(|core| self.may_poll && !core.core_waits.load(Ordering::Relaxed))?;
         if is_thread_ending() || stacker::remaining_stack()? < STACK_BYTES_MIN {
             return None;
         }
         let context = core.context.lock().ok()?;
-        let (runtime, threads) = context.as_ref()?;
+        let context = context.as_ref()?;
         let mut served = lock(&self.shared.served);
         let served = served.as_mut().filter(|served| !served.has_ended)?;
-        let _entered = runtime.enter();
         // As in a task, a panic ends only this connection.
-        let result = threads.enter(|| catch_unwind(AssertUnwindSafe(|| work(served)))).ok();
+        let result = catch_unwind(AssertUnwindSafe(|| work(served, context))).ok();
         served.has_ended |= result.is_none();
         if served.has_ended {
             served.waker.wake_by_ref();
@@ -268,9 +282,10 @@ impl ClientEnd {
     }
 
     fn poll_directly(&self) {
-        self.with_served(|served| {
+        self.with_served(|served, context| {
             if !served.endpoint.core().has_remote_tiers() {
-                served.has_ended = served.future.as_mut().poll(&mut Context::from_waker(&served.waker)).is_ready();
+                let task = &mut Context::from_waker(&served.waker);
+                served.has_ended = context.enter(|| served.future.as_mut().poll(task)).is_ready();
             }
         });
     }
@@ -291,11 +306,16 @@ fn argument<'a>(value: &Value<'a>) -> Argument<'a> {
 
 impl Channel for ClientEnd {
     fn remember(&self) -> Option<usize> {
-        self.with_served(|served| served.repeater.remember())?
+        self.with_served(|served, _| served.repeater.remember())?
     }
 
     fn repeat(&self, number: usize, values: &[Value<'_>], rows: &mut Vec<u8>) -> Repeated {
-        match self.with_served(|served| served.repeater.run(number, values.iter().map(argument), rows, &served.waker)) {
+        let outcome = self.with_served(|served, context| {
+            let needs_runtime = served.repeater.needs_runtime(number);
+            let mut run = || served.repeater.run(number, values.iter().map(argument), rows, &served.waker);
+            if needs_runtime { context.enter(run) } else { run() }
+        });
+        match outcome {
             Some(Outcome::Done(count)) => Repeated::Done(count),
             Some(Outcome::Declined) | None => Repeated::Declined,
             Some(Outcome::Outdated) => Repeated::Outdated,

@@ -70,7 +70,12 @@ pub(crate) unsafe fn text<'a>(pointer: *const c_char, name: &str) -> Result<&'a 
 
 /// Gives a value to the caller. The bounds let any thread use and release it.
 pub(crate) fn into_handle<T: Send + Sync>(value: Option<T>) -> *mut T {
-    value.map_or(std::ptr::null_mut(), |value| Box::into_raw(Box::new(value)))
+    box_into_handle(value.map(Box::new))
+}
+
+/// Like [`into_handle`], for a value that has its allocation.
+pub(crate) fn box_into_handle<T: Send + Sync>(value: Option<Box<T>>) -> *mut T {
+    value.map_or(std::ptr::null_mut(), Box::into_raw)
 }
 
 /// # Safety
@@ -85,8 +90,16 @@ pub(crate) unsafe fn borrow<'a, T>(handle: *mut T, name: &str) -> Result<&'a T> 
 ///
 /// `handle` must be null, or come from [`into_handle`] and have no other use now or later.
 pub(crate) unsafe fn release<T>(handle: *mut T) -> Option<T> {
+    // SAFETY: the requirements are the same.
+    unsafe { release_box(handle) }.map(|value| *value)
+}
+
+/// # Safety
+///
+/// As for [`release`].
+pub(crate) unsafe fn release_box<T>(handle: *mut T) -> Option<Box<T>> {
     // SAFETY: the pointer comes from `Box::into_raw`, and the caller gives it up.
-    (!handle.is_null()).then(|| *unsafe { Box::from_raw(handle) })
+    (!handle.is_null()).then(|| unsafe { Box::from_raw(handle) })
 }
 
 /// Stores JSON in `output` as a string for `cairn_free`. JSON contains no zero byte.

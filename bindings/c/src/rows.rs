@@ -15,6 +15,14 @@ use crate::typed::{Cell, kind};
 /// The input of one fetch, and the part of a streamed result that is read at once.
 pub(crate) const BATCH_BYTES: usize = 32 << 10;
 
+/// The largest buffer of a result that its thread reuses.
+const SPARE_BYTES_MAX: usize = 4 << 10;
+
+thread_local! {
+    /// The last small result that this thread has closed. Reusing it saves a point read three allocations.
+    static SPARE: std::cell::Cell<Option<Box<Rows>>> = const { std::cell::Cell::new(None) };
+}
+
 /// The columns of a result.
 #[derive(Default)]
 pub(crate) struct Description {
@@ -56,10 +64,11 @@ impl Description {
     }
 }
 
+#[derive(Default)]
 pub(crate) struct Rows {
     pub(crate) description: Arc<Description>,
     /// The rows that have arrived. After the last of them it is the whole reply.
-    reply: Reply,
+    pub(crate) reply: Reply,
     /// The start of the next row in the reply's data.
     position: usize,
     /// The rest of a streamed reply. The session fills it before its next request.
@@ -70,16 +79,29 @@ pub(crate) struct Rows {
 }
 
 impl Rows {
-    /// Stores an incomplete reply in `pending`.
-    pub(crate) fn new(
-        mut reply: Reply,
-        description: Arc<Description>,
-        session: &Weak<Session>,
-        pending: &mut Option<Arc<Mutex<Reply>>>,
-    ) -> Self {
-        let stream = (!reply.is_complete)
-            .then(|| (session.clone(), pending.insert(Arc::new(Mutex::new(std::mem::take(&mut reply)))).clone()));
-        Self { description, reply, position: 0, stream, cells: Vec::new(), converted: Vec::new() }
+    /// Returns a result whose reply and description the caller must overwrite.
+    pub(crate) fn allocate() -> Box<Self> {
+        SPARE.try_with(std::cell::Cell::take).ok().flatten().unwrap_or_default()
+    }
+
+    /// Lets a streamed statement run to its end, and releases the result.
+    pub(crate) fn close(mut self: Box<Self>) -> Result<()> {
+        if self.stream.is_some() {
+            return self.receive(true);
+        }
+        if self.reply.data.capacity() <= SPARE_BYTES_MAX && self.reply.notices.is_empty() {
+            self.position = 0;
+            // This fails only while the thread is ending.
+            let _ = SPARE.try_with(|spare| spare.set(Some(self)));
+        }
+        Ok(())
+    }
+
+    /// Returns the incomplete reply, which the session must fill before its next request.
+    pub(crate) fn start_stream(&mut self, session: &Weak<Session>) -> Arc<Mutex<Reply>> {
+        let mut rest = std::mem::take(&mut self.reply);
+        self.reply.columns = rest.columns.take();
+        self.stream.insert((session.clone(), Arc::new(Mutex::new(rest)))).1.clone()
     }
 
     pub(crate) fn count(&self) -> Option<u64> {
@@ -115,7 +137,7 @@ impl Rows {
     }
 
     /// Takes the next part of a streamed reply. With `discards_rows`, lets the statement run to its end.
-    pub(crate) fn receive(&mut self, discards_rows: bool) -> Result<()> {
+    fn receive(&mut self, discards_rows: bool) -> Result<()> {
         let Some((session, rest)) = &self.stream else { return Ok(()) };
         session.upgrade().ok_or_else(closed)?.with_state(|state| {
             let mut rest = lock(rest);

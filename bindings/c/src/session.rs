@@ -50,10 +50,11 @@ struct Call {
     interrupt: Option<Interrupt>,
     /// The check of the calls that bring none.
     default_interrupt: Option<Interrupt>,
-    /// When the call began to wait, or has last made its check.
+    /// When the connection began to wait, or has last made its check.
     checked: Option<Instant>,
     callback: Option<(CallbackQueue, Callback)>,
-    notices: Vec<String>,
+    /// `None` outside [`Session::query`]. A typed statement has its notices in its reply.
+    notices: Option<Vec<String>>,
 }
 
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -66,7 +67,11 @@ pub(crate) fn closed() -> Error {
 
 fn set_handlers(connection: &mut Connection, call: &Arc<Mutex<Call>>) -> Result<()> {
     let shared = call.clone();
-    connection.set_notice_handler(move |notice| lock(&shared).notices.push(notice.message));
+    connection.set_notice_handler(move |notice| {
+        if let Some(notices) = &mut lock(&shared).notices {
+            notices.push(notice.message);
+        }
+    });
     let (shared, cancel) = (call.clone(), connection.cancel_handle());
     let interval = if lock(call).callback.is_some() { CALLBACK_INTERVAL } else { INTERRUPT_INTERVAL };
     connection.set_wait_handler(interval, move || {
@@ -134,9 +139,6 @@ impl Session {
         let mut slot = lock(&self.state);
         let mut state = slot.take().ok_or_else(closed)?;
         let result = work(&mut state);
-        let call = &mut *lock(&self.call);
-        (call.interrupt, call.checked) = (None, None);
-        call.notices.clear();
         *slot = Some(state);
         result
     }
@@ -197,10 +199,17 @@ impl Session {
     /// Runs a query and returns its result as JSON.
     pub(crate) fn query(&self, sql: &str, params: Option<&str>, interrupt: Option<Interrupt>) -> Result<Vec<u8>> {
         self.with_state(|state| {
-            lock(&self.call).interrupt = interrupt;
-            let result = self.request(state, |connection, types| query::run(connection, types, sql, params))?;
-            self.load_types(state, result.columns.as_deref().unwrap_or_default())?;
-            Ok(query::to_json(&result, &state.types, &lock(&self.call).notices))
+            let mut call = lock(&self.call);
+            (call.interrupt, call.checked, call.notices) = (interrupt, None, Some(Vec::new()));
+            drop(call);
+            let result = self.request(state, |connection, types| query::run(connection, types, sql, params));
+            let result = result.and_then(|result| {
+                self.load_types(state, result.columns.as_deref().unwrap_or_default()).map(|()| result)
+            });
+            let mut call = lock(&self.call);
+            call.interrupt = None;
+            let notices = call.notices.take().unwrap_or_default();
+            Ok(query::to_json(&result?, &state.types, &notices))
         })
     }
 

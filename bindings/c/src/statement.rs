@@ -28,23 +28,28 @@ impl Statement {
         Self { session: Arc::downgrade(session), state: Mutex::new((TypedStatement::new(sql, names), Arc::default())) }
     }
 
-    pub(crate) fn execute(&self, values: &[Value<'_>], rows: usize, flags: Flags) -> Result<Rows> {
+    pub(crate) fn execute(&self, values: &[Value<'_>], rows: usize, flags: Flags) -> Result<Box<Rows>> {
         let session = self.session.upgrade().ok_or_else(closed)?;
         // A pool adopts the settings that the end of the reply reports.
         let bytes_max = if flags.streams && !session.is_pooled() { BATCH_BYTES } else { usize::MAX };
         session.with_state(|state| {
             let (statement, description) = &mut *lock(&self.state);
-            let mut reply = session.request(state, |connection, types| {
+            let mut result = Rows::allocate();
+            session.request(state, |connection, types| {
                 if flags.begins && connection.transaction_status() == TransactionStatus::Idle {
                     connection.begin_directly()?;
                 }
-                statement.execute(connection, types, values, rows, bytes_max)
+                statement.execute_into(connection, types, values, rows, bytes_max, &mut result.reply)
             })?;
-            let columns = reply.columns.take();
-            let mut result = Rows::new(reply, description.clone(), &self.session, &mut state.stream);
+            if !result.reply.is_complete {
+                state.stream = Some(result.start_stream(&self.session));
+            }
+            let columns = &result.reply.columns;
             if !description.describes(columns.as_ref()) {
                 session.load_types(state, columns.as_deref().unwrap_or_default())?;
-                *description = Arc::new(Description::new(columns, &state.types));
+                *description = Arc::new(Description::new(columns.clone(), &state.types));
+            }
+            if !Arc::ptr_eq(&result.description, description) {
                 result.description = description.clone();
             }
             Ok(result)

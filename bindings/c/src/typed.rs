@@ -6,7 +6,9 @@ use std::sync::Arc;
 use cairn::client::typed::Value;
 use cairn::{Error, Result};
 
-use crate::boundary::{array, borrow, guard, into_handle, missing, release, report, store, text};
+use crate::boundary::{
+    array, borrow, box_into_handle, guard, into_handle, missing, release, release_box, report, store, text,
+};
 use crate::rows::Rows;
 use crate::session::{Interrupt, Session};
 use crate::statement::{Flags, Statement, describe};
@@ -151,7 +153,7 @@ unsafe extern "C" fn cairn_execute(
         statement.execute(values, executions, Flags { begins: flags & BEGIN != 0, streams: flags & STREAM != 0 })
     });
     // SAFETY: cairn.h requires `error` to be null or writable.
-    into_handle(unsafe { report(rows, error) })
+    box_into_handle(unsafe { report(rows, error) })
 }
 
 #[unsafe(no_mangle)]
@@ -202,5 +204,5 @@ unsafe extern "C" fn cairn_summary(rows: *mut Rows) -> *mut c_char {
 #[unsafe(no_mangle)]
 unsafe extern "C" fn cairn_rows_close(rows: *mut Rows) {
     // SAFETY: the pointer is null or from `cairn_execute`, and cairn.h forbids any concurrent or later use of it.
-    let _ = guard(|| unsafe { release(rows) }.map_or(Ok(()), |mut rows| rows.receive(true)));
+    let _ = guard(|| unsafe { release_box(rows) }.map_or(Ok(()), Rows::close));
 }

@@ -60,6 +60,39 @@ def test_executemany(database: cairn.Database) -> None:
     assert con.execute("SELECT count(*), sum(n) FROM t").fetchone() == (1005, 800)
 
 
+@pytest.mark.parametrize("engine", ["memtx", "vinyl"])
+def test_grouped_executions_have_the_effects_of_single_ones(database: cairn.Database, engine: str) -> None:
+    con, insert = database.connect(), "INSERT INTO g VALUES (?, ?)"
+    con.executescript(f"CREATE TABLE g (k int PRIMARY KEY, n int CHECK (n >= 0)) USING {engine}")
+    assert con.executemany(insert, [(k, 0) for k in range(200) if k % 40]).rowcount == 195
+    counters = "SELECT sum(calls), sum(rows) FROM cairn_stat_statements WHERE query LIKE 'INSERT INTO g %'"
+    assert con.execute(counters).fetchone() == (195, 195)
+    assert con.executemany("UPDATE g SET n = n + 1 WHERE k = ?", [[k // 2] for k in range(400)]).rowcount == 390
+    assert con.executemany(f"{insert} ON CONFLICT DO NOTHING", [(k, 1) for k in range(-50, 200)]).rowcount == 55
+    con.commit()
+    rows = [(k, "1") for k in range(1000, 1100)]
+    for wrong, sqlstate in [((1049, "1"), "23505"), ((999, "-1"), "23514"), ((999, "x"), "22P02")]:
+        with pytest.raises(dbapi2.Error) as raised:
+            con.executemany(insert, [*rows[:50], wrong, *rows[50:]])
+        assert raised.value.sqlstate == sqlstate
+        con.rollback()
+    assert con.execute("SELECT count(*), sum(n) FROM g").fetchone() == (250, 445)
+
+
+@pytest.mark.parametrize("file", ["VINYL.new", "000000.dbtmp"])
+def test_a_full_disk_refuses_the_first_vinyl_row(tmp_path: Path, file: str) -> None:
+    con, link = dbapi2.connect(tmp_path, autocommit=True), tmp_path / "vinyl" / file
+    con.execute("CREATE TABLE v (k int PRIMARY KEY) USING vinyl")
+    assert con.execute("TABLE v").fetchall() == []
+    link.symlink_to("/dev/full")
+    with pytest.raises(dbapi2.OperationalError, match="No space left"):
+        con.execute("INSERT INTO v VALUES (1)")
+    link.unlink(missing_ok=True)
+    con.execute("INSERT INTO v VALUES (2)")
+    con.close()
+    assert dbapi2.connect(tmp_path).execute("TABLE v").fetchall() == [(2,)]
+
+
 def test_threads_share_the_core(database: cairn.Database) -> None:
     def work(_: int) -> None:
         con = database.connect(autocommit=True)

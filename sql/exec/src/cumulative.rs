@@ -121,6 +121,24 @@ pub fn record_statement(backend: &mut Backend, prepared: &Prepared, text: &str, 
     micros
 }
 
+/// Records a batch of executions that have each written one row. They share its duration equally.
+#[doc(hidden)]
+pub fn record_batch(backend: &mut Backend, prepared: &Prepared, executions: u64) {
+    let total = end_interval(backend, true);
+    let Some(mean) = total.checked_div(executions) else { return };
+    let (remainder, latency) = (total % executions, backend.core.cumulative.latency());
+    with_entry(backend, prepared, |entry| {
+        for micros in (0..executions).map(|number| mean + u64::from(number < remainder)) {
+            latency.record(micros);
+            entry.record(micros, 1);
+        }
+        entry.record_flags(backend.statistics.flags.take());
+    });
+    if mean >= backend.settings.decoded().slow_statement_micros {
+        (0..executions).for_each(|_| log_slow_statement(&backend.activity, &prepared.text, mean));
+    }
+}
+
 /// Adds a further Execute of a suspended portal to its statement, which has taken `before` microseconds so far.
 /// Returns the duration of this Execute.
 pub fn record_fetch(backend: &mut Backend, prepared: &Prepared, before: u64, rows: u64) -> u64 {

@@ -10,7 +10,7 @@ use std::task::{Context, Poll, Waker};
 use cairn_sql_binder::tree::OutputColumn;
 use cairn_sql_exec::client::{Client, Formats};
 use cairn_sql_exec::core::activity;
-use cairn_sql_exec::cumulative::record_statement;
+use cairn_sql_exec::cumulative::{record_batch, record_statement};
 use cairn_sql_exec::execute::modify::write_tag;
 use cairn_sql_exec::execute::point_read::run_point_read;
 use cairn_sql_exec::execute::single_row::SingleRowRun;
@@ -85,11 +85,20 @@ impl Repeater {
         Some(self.last_number)
     }
 
+    /// Returns whether [`Self::run`] polls a future for this statement, and so needs the runtime's context.
+    #[inline]
+    pub fn needs_runtime(&self, number: usize) -> bool {
+        self.statements[number % STATEMENTS].as_ref().is_some_and(|(_, prepared)| prepared.columns().is_none())
+    }
+
     /// Runs a statement, and writes its values to the empty `output` as in DataRow messages. `waker` is the connection's.
+    ///
+    /// A write accepts the arguments of several executions. It then stops before the first that does not write a row at
+    /// once, so that its row count is also the number of executions.
     pub fn run<'a>(
         &mut self,
         number: usize,
-        arguments: impl Iterator<Item = Argument<'a>>,
+        mut arguments: impl ExactSizeIterator<Item = Argument<'a>>,
         output: &mut Vec<u8>,
         waker: &Waker,
     ) -> Outcome {
@@ -104,12 +113,22 @@ impl Repeater {
             Some((own, prepared)) if *own == number && is_plan_current(backend, prepared) => prepared,
             _ => return Outcome::Outdated,
         };
+        let (count, types) = (arguments.len(), prepared.params());
+        let is_batch = count > types.len();
+        // The execution that ends a batch is evaluated twice.
+        if is_batch && prepared.bound.as_ref().is_none_or(|bound| bound.flags.volatile) {
+            return Outcome::Declined;
+        }
         backend.record_execute_time();
         activity::report_active(backend, &prepared.text);
         let input = |ty: Type, text: &str| backend.with_eval_context(|context| io::input(context, ty, text));
         params.clear();
-        params.extend(prepared.params().iter().zip(arguments).map_while(|(ty, value)| parameter(*ty, value, input)));
-        let done = if params.len() != prepared.params().len() {
+        params.reserve(count);
+        for ty in types.iter().cycle() {
+            let Some(value) = arguments.next().and_then(|value| parameter(*ty, value, input)) else { break };
+            params.push(value);
+        }
+        let done = if params.len() != count.max(types.len()) {
             Ok(None)
         } else if prepared.columns().is_some() {
             let done = read(session, prepared, params, collector, output);
@@ -147,6 +166,7 @@ fn take_session(loan: &mut Option<Loan>) -> Box<Session> {
 }
 
 /// Returns `None` for a value that is long or invalid, which a Bind message must handle.
+#[inline]
 fn parameter(ty: Type, argument: Argument<'_>, input: impl Fn(Type, &str) -> Result<Datum, SqlError>) -> Option<Datum> {
     match (argument, ty.id) {
         (Argument::Null, _) => Some(Datum::Null),
@@ -218,6 +238,14 @@ async fn write(mut session: Box<Session>, prepared: Rc<Prepared>, params: Vec<Da
     let backend = session.backend_mut();
     let in_block = backend.in_block();
     let done = match SingleRowRun::new(backend, &prepared) {
+        Some(single) if in_block && params.len() > prepared.params().len() => {
+            let done = single.run_batch(&params, &mut |_| true).await;
+            let tag = done.and_then(|progress| {
+                record_batch(backend, &prepared, progress.rows);
+                Ok(Some(write_tag(&prepared, progress.rows)?))
+            });
+            return (session, tag);
+        }
         Some(single) if in_block => single.run(&params).await,
         _ => Ok(None),
     };
