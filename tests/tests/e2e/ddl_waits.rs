@@ -118,7 +118,11 @@ fn an_older_snapshot_gets_its_own_rows_or_fails() {
     b.ok(&format!("{ATTACH}; create index on p1 (n)"));
     for executor in ["short", "analytics", "auto"] {
         a.ok(&format!("set cairn.executor = {executor}"));
-        assert_eq!(a.ok(SUM).value(), "33");
+        b.ok(&format!("set cairn.executor = {executor}"));
+        // The sessions share a plan, which is cached after its second run.
+        for _ in 0..2 {
+            assert_eq!([a.ok(SUM).text(), b.ok(SUM).text()], ["33", "74"]);
+        }
         assert_eq!(a.ok("select id from p where n = 1").value(), "1");
     }
     assert_eq!(a.err("insert into p values (2, 2)"), "40001");

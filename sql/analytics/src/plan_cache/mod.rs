@@ -40,6 +40,8 @@ struct Entry {
     plan: LogicalPlan,
     types: Vec<TypeId>,
     assumptions: Vec<Assumption>,
+    /// The partitions come from the catalog of the run, which may differ from the one that the query was bound to.
+    catalog_version: u64,
 }
 
 impl CachedPlan {
@@ -50,6 +52,7 @@ impl CachedPlan {
         plan: impl FnOnce() -> Result<Planned, SqlError>,
     ) -> Result<Planned, SqlError> {
         let last = self.last.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let last = last.filter(|last| last.catalog_version == run.catalog.version);
         if let Some(last) = last.filter(|last| last.assumptions.iter().all(|assumption| assumption.holds(run)))
             && let Ok(plan) = rebind(&last.plan, run)
         {
@@ -63,7 +66,7 @@ impl CachedPlan {
         let (plan, types) = planned?;
         let entry = assumptions.and_then(|assumptions| {
             let plan = rebind(&plan, &Arc::new(Run::without_data(run.params.len()))).ok()?;
-            Some(Arc::new(Entry { plan, types: types.clone(), assumptions }))
+            Some(Arc::new(Entry { plan, types: types.clone(), assumptions, catalog_version: run.catalog.version }))
         });
         *self.last.lock().unwrap_or_else(PoisonError::into_inner) = entry;
         Ok((plan, types))
