@@ -201,7 +201,10 @@ fn copies_survive_an_upgrade_and_a_failover() {
     let old = std::path::PathBuf::from(std::env::var_os("CAIRN_OLD_BIN").expect("CAIRN_OLD_BIN is set"));
     let mut cluster = Cluster::default();
     for tier in ["default", "default", "default", "hot"] {
-        let mut instance = cluster.another(1);
+        if tier == "hot" {
+            cluster.wait_until_healthy(3);
+        }
+        let mut instance = cluster.another(3);
         instance.set_parameter("cluster.tier.hot.replication_factor", "1");
         instance.set_parameter("cluster.election_timeout_ms", "3000");
         instance.set_parameter("instance.tier", tier);
@@ -213,7 +216,7 @@ fn copies_survive_an_upgrade_and_a_failover() {
     let replace = |cluster: &Cluster, at: usize| {
         for text in ["drop table if exists s.t".to_owned(), format!("drop table if exists s.t; {}", create("s.t", HOT))]
         {
-            eventually(60, &text, || cluster.connect_accepted(at).query(&text).is_ok());
+            eventually(60, &text, || cluster.instances[at].try_connect().is_ok_and(|mut own| own.query(&text).is_ok()));
         }
         check(&mut cluster.connect(at), "s.t");
     };

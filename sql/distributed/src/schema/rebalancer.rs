@@ -266,8 +266,10 @@ pub async fn rebalance_tiers(core: &Rc<Core>) -> Result<(), SqlError> {
         let trouble = done.as_ref().err().map(|error: &SqlError| error.fields().message.clone());
         // Success stores an empty string, which clears the error of an earlier round.
         core.remote_state.get().rebalance_error.replace(trouble.unwrap_or_default());
-        // An unused copy does no harm until the next attempt.
-        let _ = Box::pin(unused_copies::drop_unlocked(core)).await;
+        if core.has_remote_tiers() {
+            // An unused copy does no harm until the next attempt.
+            let _ = Box::pin(unused_copies::drop_unlocked(core)).await;
+        }
         // A busy table is often locked. Retry it now instead of waiting for the next periodic call.
         if !is_held {
             return done;
