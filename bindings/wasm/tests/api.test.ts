@@ -144,6 +144,15 @@ await test("bad input names its cause", async () => {
   await fails(Db.open({ wasmModule: "absent.wasm" }), "58P01");
 });
 
+await test("Greek verbs in -ετε have the server's stems", async () => {
+  assert.equal(await value(db, "SELECT to_tsvector('greek', 'αντιθέτε γράφετε')"), "'αντιθετ':1 'γραφ':2");
+});
+
+await test("CHECK TABLE runs, and BACKUP is refused", async () => {
+  assert.deepEqual((await db.query("CHECK TABLE t")).rows, []);
+  await fails(db.exec("BACKUP"), "0A000", /WebAssembly/);
+});
+
 await test("Drizzle", async () => {
   const notes = pgTable("note", { id: serial().primaryKey(), tags: text().array(), body: jsonb(), at: timestamp() });
   const orm = drizzle({ schema: { notes } });

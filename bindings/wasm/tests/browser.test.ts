@@ -116,12 +116,14 @@ await test("killed workers lose no acknowledged commit", async () => {
     const delay = (seed = (seed * 48271) % 2147483647) % 60;
     const { id, code } = await page.evaluate(
       async ({ id, delay }) => {
-        setTimeout(() => window.worker.terminate(), delay);
+        let timer;
         try {
           for (;;) {
             await window.db.exec(
               `INSERT INTO t VALUES (${id + 1}); UPDATE last SET id = id + 1, padding = repeat('x', 60000)`,
             );
+            // Each worker acknowledges a commit, however slow the machine is.
+            timer ??= setTimeout(() => window.worker.terminate(), delay);
             if (++id % 25 === 0) await window.db.exec("CHECKPOINT");
           }
         } catch (error) {
@@ -138,7 +140,7 @@ await test("killed workers lose no acknowledged commit", async () => {
     assert.ok([id, id + 1].includes((stored = Number(found))), `${id} acknowledged, but found: ${found}`);
   }
   console.log(`${stored} commits, ${kills} kills`);
-  assert.ok(stored > 0);
+  assert.ok(stored >= kills);
   await page.close();
 });
 
