@@ -9,9 +9,6 @@ use cairn_engine_api::{Direction, Engine, EngineError, KeyRange};
 use crate::bounds::OwnedRange;
 use crate::locks::TxnId;
 
-/// The size from which a range read may evict its own first rows.
-const EVICTING_BYTES: usize = 128 << 10;
-
 /// A read that missed the cache on a core. [`ReadTask::run`] repeats it on any thread with the engine's blocking
 /// methods and discards the rows, which leaves the blocks in the engine's cache.
 pub struct ReadTask {
@@ -121,9 +118,10 @@ impl ReadTask {
                 Ok(rows)
             }
             What::Range { range, direction, rows_max } => {
-                let (rows, bytes) = self.run_range(range.as_range(), *direction, *rows_max)?;
-                // In a small cache, reading ahead can evict the rows that the cursor needs first.
-                if bytes > EVICTING_BYTES {
+                let rows = self.run_range(range.as_range(), *direction, *rows_max)?;
+                // In a small cache, reading ahead can evict the rows that the cursor needs first. Even a few small
+                // rows can, because their old versions share their blocks.
+                if rows > 0 {
                     self.run_range(range.as_range(), *direction, rows_max.saturating_sub(Self::ROWS_AHEAD) + 1)?;
                 }
                 Ok(rows)
@@ -131,22 +129,14 @@ impl ReadTask {
         }
     }
 
-    /// Returns the number of rows read and their bytes.
-    fn run_range(
-        &self,
-        range: KeyRange<'_>,
-        direction: Direction,
-        rows_max: usize,
-    ) -> Result<(usize, usize), EngineError> {
+    /// Returns the number of rows read.
+    fn run_range(&self, range: KeyRange<'_>, direction: Direction, rows_max: usize) -> Result<usize, EngineError> {
         let mut cursor = self.engine.scan(self.space, range, self.at, direction)?;
-        let (mut rows, mut bytes) = (0, 0);
-        while rows < rows_max
-            && let Some(entry) = cursor.next()?
-        {
+        let mut rows = 0;
+        while rows < rows_max && cursor.next()?.is_some() {
             rows += 1;
-            bytes += entry.key.len() + entry.value.len();
         }
-        Ok((rows, bytes))
+        Ok(rows)
     }
 }
 

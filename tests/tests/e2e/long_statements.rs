@@ -172,6 +172,19 @@ fn ddl_and_dml_work_on_a_table_larger_than_the_cache() {
     assert_eq!(client.ok("select count(*) from heap where stamp between 0 and 1").value(), "100000");
 }
 
+#[test]
+fn a_scan_advances_when_old_versions_overflow_the_cache() {
+    let server = Server::start(&["instance.vinyl.cache=1M", "instance.history.seconds=3600"]);
+    let mut client = server.connect();
+    client.set_timeout(Duration::from_secs(120));
+    client.ok("create table t (id int primary key, body text) using vinyl");
+    client.ok("insert into t select i, repeat(md5(i::text), 64) from generate_series(1, 1000) i");
+    client.ok("update t set body = ''");
+    client.ok("checkpoint");
+    client.ok("check table t");
+    assert_eq!(client.ok("delete from t where body = ''").tag, "DELETE 1000");
+}
+
 /// The statement is suspended for each function call, and none of the calls blocks.
 #[test]
 fn statement_with_many_function_calls_is_cancelled_and_times_out() {
