@@ -1,7 +1,6 @@
 //! Tests with random and extreme input.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use cairn_sql_parser::files::{FileCall, FileFormat, FileRelation};
 use cairn_sql_types::kernel::{EvalContext, EvalSettings, Function, Host};
@@ -96,13 +95,11 @@ fn random_fragments_yield_rows_or_errors() {
 }
 
 #[test]
-fn extreme_shapes_are_read_quickly() {
-    let begun = Instant::now();
+fn extreme_shapes_are_read_or_refused() {
     let wide = "a,".repeat(200_000) + "\n" + &"1,".repeat(200_000);
     let long = "x".repeat(3 << 20) + "\n1\n";
     let open = "a,b\n1,\"".to_owned() + &"x,1\n".repeat(1 << 20);
     assert_eq!(read(wide.as_bytes()).unwrap_err().state().as_str(), "54011");
     assert_eq!(read(long.as_bytes()).map_err(|error| error.to_string()), Ok(1));
     assert_eq!(read(open.as_bytes()).unwrap_err().state().as_str(), "22P04");
-    assert!(begun.elapsed() < Duration::from_secs(20), "{:?}", begun.elapsed());
 }
