@@ -21,6 +21,7 @@ use crate::backend::Backend;
 use crate::core::Core;
 use crate::core::activity::SessionActivity;
 use crate::plan::prepared::Prepared;
+use crate::settings::Settings;
 
 /// Only this much of a statement's text is compared, stored and logged.
 const TEXT_BYTES_MAX: usize = 16 << 10;
@@ -104,7 +105,7 @@ impl BackendStatistics {
 /// and `is_last` means that the message has no further statement.
 #[inline]
 pub fn record_statement(backend: &mut Backend, prepared: &Prepared, text: &str, rows: u64, is_last: bool) -> u64 {
-    let micros = end_interval(backend, is_last);
+    let micros = end_interval(&mut backend.statistics, &backend.settings, backend.core.now(), is_last);
     if !backend.is_participant() {
         backend.core.cumulative.latency().record(micros);
     }
@@ -124,7 +125,7 @@ pub fn record_statement(backend: &mut Backend, prepared: &Prepared, text: &str, 
 /// Records a batch of executions that have each written one row. They share its duration equally.
 #[doc(hidden)]
 pub fn record_batch(backend: &mut Backend, prepared: &Prepared, executions: u64) {
-    let total = end_interval(backend, true);
+    let total = end_interval(&mut backend.statistics, &backend.settings, backend.core.now(), true);
     let Some(mean) = total.checked_div(executions) else { return };
     let (remainder, latency) = (total % executions, backend.core.cumulative.latency());
     with_entry(backend, prepared, |entry| {
@@ -142,7 +143,7 @@ pub fn record_batch(backend: &mut Backend, prepared: &Prepared, executions: u64)
 /// Adds a further Execute of a suspended portal to its statement, which has taken `before` microseconds so far.
 /// Returns the duration of this Execute.
 pub fn record_fetch(backend: &mut Backend, prepared: &Prepared, before: u64, rows: u64) -> u64 {
-    let micros = end_interval(backend, false);
+    let micros = end_interval(&mut backend.statistics, &backend.settings, backend.core.now(), false);
     backend.statistics.flags.set(0);
     with_entry(backend, prepared, |entry| entry.extend(before, micros, rows));
     if micros >= backend.settings.decoded().slow_statement_micros {
@@ -153,9 +154,8 @@ pub fn record_fetch(backend: &mut Backend, prepared: &Prepared, before: u64, row
 
 /// Returns the microseconds since the message arrived, or since its previous statement ended.
 #[inline]
-fn end_interval(backend: &mut Backend, is_last: bool) -> u64 {
-    let (now, statistics) = (backend.core.now(), &mut backend.statistics);
-    let start = backend.settings.decoded().eval.statement_start.max(statistics.statement_end);
+fn end_interval(statistics: &mut BackendStatistics, settings: &Settings, now: i64, is_last: bool) -> u64 {
+    let start = settings.decoded().eval.statement_start.max(statistics.statement_end);
     statistics.statement_end = now;
     statistics.is_end_current.set(is_last);
     // The wall clock may have gone back.

@@ -82,8 +82,8 @@ pub fn new_cache() -> Slot<RoutineSlot> {
 }
 
 /// Returns the PL/pgSQL state of a backend.
-pub(crate) fn routines(backend: &Backend) -> &Rc<Routines> {
-    &backend.routine_cache.downcast::<(Rc<Routines>, CallState)>().0
+pub(crate) fn routines(cache: &Slot<RoutineSlot>) -> &Rc<Routines> {
+    &cache.downcast::<(Rc<Routines>, CallState)>().0
 }
 
 /// Typed access to the slot of a backend.
@@ -103,7 +103,7 @@ pub(crate) async fn body_of(
     routine: &Arc<Routine>,
     deadline: Option<Instant>,
 ) -> Result<Rc<Body>, SqlError> {
-    let functions = &routines(backend).functions;
+    let functions = &routines(&backend.routine_cache).functions;
     let is_usable = |(known, body): &&(Arc<Routine>, Rc<Body>)| known == routine && body.is_current(backend);
     let known =
         functions.borrow().get(&routine.oid).and_then(|all| all.iter().find(is_usable)).map(|(_, body)| body.clone());

@@ -119,11 +119,11 @@ impl<'a> Driver<'a> {
             machine: Machine::new(&body.program, &body.shapes, args),
             frame,
             deadline,
-            routines: cache::routines(backend).clone(),
+            routines: cache::routines(&backend.routine_cache).clone(),
             may_commit: false,
             held_cursors: Vec::new(),
             loops: Vec::new(),
-            memory: CallMemory::new(cache::routines(backend).clone()),
+            memory: CallMemory::new(cache::routines(&backend.routine_cache).clone()),
             outer_savepoints: backend.state.active_ref().map_or(0, |active| active.savepoints.len()),
         }
     }
@@ -155,7 +155,7 @@ impl<'a> Driver<'a> {
             return Ok(());
         }
         let updated = self.memory.update(backend, &self.machine, self.frame);
-        if updated.is_err() && self.memory.is_far_above_limit(backend) {
+        if updated.is_err() && self.memory.is_far_above_limit(&backend.memory_quota()) {
             self.machine.discard_handlers();
         }
         Ok(updated?)

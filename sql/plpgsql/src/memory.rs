@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use cairn_sql_eval::routine::Machine;
 use cairn_sql_exec::backend::Backend;
-use cairn_sql_types::memory_quota::{MemoryCharge, STEP_BYTES};
+use cairn_sql_types::memory_quota::{MemoryCharge, MemoryQuota, STEP_BYTES};
 use cairn_sql_types::{Datum, SqlError, footprint};
 
 use crate::cache::Routines;
@@ -77,8 +77,8 @@ impl CallMemory {
     }
 
     /// Returns whether the call holds so much more than the limit that no handler may continue it.
-    pub(crate) fn is_far_above_limit(&self, backend: &Backend) -> bool {
-        self.measured_bytes / 2 > backend.memory_quota().limit()
+    pub(crate) fn is_far_above_limit(&self, quota: &MemoryQuota) -> bool {
+        self.measured_bytes / 2 > quota.limit()
     }
 }
 

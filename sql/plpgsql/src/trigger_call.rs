@@ -43,7 +43,8 @@ pub(crate) struct CompiledTrigger {
 impl CompiledTrigger {
     /// Returns the session's cached form of a trigger.
     pub(crate) fn get(backend: &Backend, trigger: &Arc<Trigger>, table: &Arc<Table>) -> Result<Rc<Self>, SqlError> {
-        let (mut triggers, key) = (cache::routines(backend).triggers.borrow_mut(), (table.oid.0, trigger.oid));
+        let (mut triggers, key) =
+            (cache::routines(&backend.routine_cache).triggers.borrow_mut(), (table.oid.0, trigger.oid));
         let (catalog, version) = (backend.catalog(), backend.catalog().version);
         let routine = catalog.routine(Oid(trigger.routine));
         if routine.is_none() && functions::by_oid(trigger.routine).is_none() {

@@ -169,7 +169,8 @@ pub(crate) fn copy_target(
     filter: Option<&(RelId, Expr)>,
 ) -> Result<CopyTarget, SqlError> {
     let plan = copy_plan(backend, table, columns, filter, &backend.catalog())?;
-    let (prepared, insertion) = (prepared.clone(), Insertion::choose(backend, table, &plan));
+    let (prepared, insertion) =
+        (prepared.clone(), Insertion::choose(&backend.catalog(), &backend.settings, table, &plan));
     let has_batches = !matches!(insertion, Insertion::AtEnd { .. }) && table.clusters.is_empty();
     let batches = has_batches.then(|| backend.run_on_core(|exec, _| exec.scratch.begin_batches(table.oid), &[]));
     let types = columns.iter().map(|column| table.columns[*column].ty).collect();

@@ -3,12 +3,14 @@
 
 use std::time::Instant;
 
+use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::trigger::Event;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::execute::bulk_load;
 use cairn_sql_exec::execute::modify::{self, InputRows};
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::settings::Settings;
 use cairn_sql_short::CopyPlan;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 
@@ -32,9 +34,8 @@ pub(crate) enum Insertion {
 }
 
 impl Insertion {
-    pub(crate) fn choose(backend: &Backend, table: &Table, plan: &CopyPlan) -> Self {
-        let replica = backend.settings.decoded().replica;
-        let catalog = backend.catalog();
+    pub(crate) fn choose(catalog: &Catalog, settings: &Settings, table: &Table, plan: &CopyPlan) -> Self {
+        let replica = settings.decoded().replica;
         let of_partitions = catalog.descendants(table).into_iter().flat_map(|own| &own.triggers).filter(|own| own.row);
         let triggers: Vec<_> = table
             .triggers

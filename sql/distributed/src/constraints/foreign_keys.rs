@@ -136,7 +136,7 @@ pub(crate) async fn enforce_foreign_keys(
     let UncheckedChanges { constraints, changes, .. } = unchecked;
     let table = &constraints.table;
     for key in constraints.parents.iter().filter(|_| checks) {
-        let types = KeyComparison::new(backend, table, key)?;
+        let types = KeyComparison::new(&backend.catalog(), table, key)?;
         let mut wanted = KeyValues::new();
         for change in changes {
             let Some(row) = &change.after else { continue };
@@ -257,7 +257,7 @@ fn missing_parent_error(
     values: &[Datum],
 ) -> Result<SqlError, SqlError> {
     let catalog = backend.catalog();
-    let types = KeyComparison::new(backend, table, key)?;
+    let types = KeyComparison::new(&backend.catalog(), table, key)?;
     let values = &convert(backend, values, &types.compared, &types.child)?;
     backend.with_eval_context(|context| Ok(distributed::no_parent(table, key, values, &catalog, context)))
 }
@@ -271,7 +271,7 @@ fn still_referenced_error(
     key: &ForeignKey,
 ) -> Result<SqlError, SqlError> {
     let catalog = backend.catalog();
-    let types = KeyComparison::new(backend, child, key)?;
+    let types = KeyComparison::new(&backend.catalog(), child, key)?;
     let values = convert(backend, values, &types.compared, &types.parent)?.into_iter().zip(&key.target_columns);
     let values = values.map(|(value, column)| coerce_length(value, parent.columns[*column].ty, true));
     let values = &values.collect::<Result<Vec<_>, _>>()?;
@@ -304,7 +304,7 @@ async fn look_up_parents(
 ) -> Result<KeyValues, Failure> {
     let mut missing = wanted.clone();
     let target = cross_shard::lock_table_placement(backend, key.target, deadline).await?;
-    let KeyComparison { parent: types, compared, .. } = KeyComparison::new(backend, child, key)?;
+    let KeyComparison { parent: types, compared, .. } = KeyComparison::new(&backend.catalog(), child, key)?;
     // Index the values by their encoding in the referenced columns' types.
     let mut there: BTreeMap<Vec<u8>, (&Vec<u8>, Vec<Datum>)> = BTreeMap::new();
     for (own, values) in wanted {
@@ -386,7 +386,7 @@ async fn first_referenced_key(
     wanted: &KeyValues,
     deadline: Option<Instant>,
 ) -> Result<Option<Vec<Datum>>, Failure> {
-    let comparison = KeyComparison::new(backend, child, key)?;
+    let comparison = KeyComparison::new(&backend.catalog(), child, key)?;
     let types = comparison.compared.clone();
     let rows: Vec<Vec<Datum>> = wanted.values().cloned().collect();
     for rows in rows.chunks(BATCH_KEYS) {
@@ -414,7 +414,7 @@ async fn run_delete_action(
     deleted: KeyValues,
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
-    let (comparison, name) = (KeyComparison::new(backend, child, key)?, backend.qualified_table_name(child));
+    let (comparison, name) = (KeyComparison::new(&backend.catalog(), child, key)?, backend.qualified_table_name(child));
     let columns = if key.set_on_delete.is_empty() { &key.columns } else { &key.set_on_delete };
     let nulls = Vec::from_iter(columns.iter().map(|at| format!("{} = NULL", quote_ident(&child.columns[*at].name))));
     let head = match key.on_delete {
@@ -439,7 +439,7 @@ async fn enforce_for_parents(
     checks: bool,
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
-    let (table, comparison) = (&constraints.table, KeyComparison::new(backend, child, key)?);
+    let (table, comparison) = (&constraints.table, KeyComparison::new(&backend.catalog(), child, key)?);
     let acts = !has_run_actions && !operator_runs(&backend.catalog(), child, key, Event::Delete);
     let covers_primary_key = table.primary_key().iter().all(|column| key.target_columns.contains(column));
     let (mut checked, mut deleted, mut restricts) = (KeyValues::new(), KeyValues::new(), false);
@@ -547,7 +547,8 @@ pub(super) async fn check_all_rows(
     let types: Vec<TypeId> = key.columns.iter().map(|column| table.columns[*column].ty.id).collect();
     let given = key.columns.iter().map(|column| format!("{} IS NOT NULL", quote_ident(&table.columns[*column].name)));
     // Values that are equal in their own type may reference different rows.
-    let distinct = if KeyComparison::new(backend, table, key)?.compared == types { "DISTINCT" } else { "ALL" };
+    let distinct =
+        if KeyComparison::new(&backend.catalog(), table, key)?.compared == types { "DISTINCT" } else { "ALL" };
     let query = format!(
         "SELECT {distinct} {} FROM {} WHERE {}",
         quoted_column_list(table, &key.columns),
@@ -555,7 +556,7 @@ pub(super) async fn check_all_rows(
         given.collect::<Vec<_>>().join(" OR ")
     );
     let check = async |backend: &mut Backend, rows: Vec<Vec<Datum>>| {
-        let comparison = KeyComparison::new(backend, table, key)?;
+        let comparison = KeyComparison::new(&backend.catalog(), table, key)?;
         let mut wanted = KeyValues::new();
         for values in rows {
             let row = expand_row(table, &key.columns, values);

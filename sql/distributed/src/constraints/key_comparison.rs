@@ -2,6 +2,7 @@
 //! [compared](KeyTypes::compared) types, in which two values are equal only if they reference the same row.
 
 use cairn_base::key::{KeyOrder, KeyWriter};
+use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::schema::{ForeignKey, Table};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_router::moving::LockedCursors;
@@ -22,15 +23,14 @@ pub(crate) struct KeyComparison {
 }
 
 impl KeyComparison {
-    pub(crate) fn new(backend: &Backend, child: &Table, key: &ForeignKey) -> Result<Self, SqlError> {
-        let catalog = backend.catalog();
+    pub(crate) fn new(catalog: &Catalog, child: &Table, key: &ForeignKey) -> Result<Self, SqlError> {
         let parent = catalog.table(key.target).ok_or_else(|| SqlError::internal("referenced table does not exist"))?;
         let types = KeyTypes::of(child, key, parent);
         Ok(Self {
             child: types.iter().map(|types| types.child).collect(),
             parent: types.iter().map(|types| types.parent).collect(),
             compared: types.iter().map(|types| types.compared()).collect(),
-            columns: compared_columns(&catalog, child, key, parent),
+            columns: compared_columns(catalog, child, key, parent),
         })
     }
 

@@ -95,7 +95,7 @@ pub(super) async fn lock(
             ))
         }
         RowFilter::Referencing(key, values) => {
-            let comparison = KeyComparison::new(backend, table, &key)?;
+            let comparison = KeyComparison::new(&backend.catalog(), table, &key)?;
             convert_exactly(backend, &values, &comparison.parent, &comparison.compared)?.map(|values| Search {
                 condition: comparison.condition(1),
                 shard: comparison.shard_of(

@@ -1,19 +1,19 @@
 //! The form in which a transaction's distributed state moves to another coordinator.
 
+use std::rc::Rc;
 use std::sync::Arc;
 
-use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::core::Core;
 use cairn_sql_exec::transaction::state::{Savepoint, TransactionState};
 use cairn_txn::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::constraints::foreign_keys::DeferredCheck;
 use crate::participant::connection::RemoteSession;
-use crate::participant::pool::Participant;
+use crate::participant::pool::{DistributedState, Participant};
 use crate::participant::savepoints::{ConstraintModeChange, SavepointsImage};
 use crate::participant::settings::{SentSettings, Setting};
 use crate::participant::setup::Step;
-use crate::state::RemoteStateExt;
 
 /// The state of a transaction apart from its participants and its snapshot.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -47,8 +47,12 @@ fn savepoints_of(state: &TransactionState) -> &[Savepoint] {
 }
 
 /// Takes the distributed state out of a backend, which must still have its transaction.
-pub(crate) fn take_image(backend: &mut Backend) -> (DistributedImage, Vec<(ParticipantImage, RemoteSession)>) {
-    let (state, open) = (backend.remote_state.get_mut(), savepoints_of(&backend.state));
+pub(crate) fn take_image(
+    core: &Rc<Core>,
+    transaction: &TransactionState,
+    state: &mut DistributedState,
+) -> (DistributedImage, Vec<(ParticipantImage, RemoteSession)>) {
+    let open = savepoints_of(transaction);
     let detach = |participant: Participant| {
         let Participant { replica_set, mut remote, settings, savepoints, newest, has_work, holds_snapshot, .. } =
             participant;
@@ -71,28 +75,29 @@ pub(crate) fn take_image(backend: &mut Backend) -> (DistributedImage, Vec<(Parti
         constraints: std::mem::take(&mut state.constraints),
         deferred_checks: std::mem::take(&mut state.deferred_checks),
     };
-    state.abort_participants(&backend.core);
+    state.abort_participants(core);
     (image, participants)
 }
 
 /// Continues a transaction in a backend that has restored its savepoints.
 pub(crate) fn restore_image(
-    backend: &mut Backend,
+    core: &Core,
+    transaction: &TransactionState,
+    state: &mut DistributedState,
     image: DistributedImage,
     participants: Vec<(ParticipantImage, RemoteSession)>,
 ) {
     for (image, remote) in participants {
-        let mut participant = Participant::new(&image.shard, remote, backend.core.removal_flag(&image.shard));
+        let mut participant = Participant::new(&image.shard, remote, core.removal_flag(&image.shard));
         participant.begin();
         image.steps.into_iter().for_each(|step| participant.remote.defer(step));
         participant.settings =
             SentSettings { standard: image.standard_settings.into(), variable: image.variable_settings, client: None };
-        participant.savepoints = image.savepoints.restore(savepoints_of(&backend.state));
+        participant.savepoints = image.savepoints.restore(savepoints_of(transaction));
         (participant.newest, participant.has_work) = (Timestamp(image.newest), image.has_work);
         participant.holds_snapshot = image.holds_snapshot;
-        backend.remote_state.get_mut().participants.push(participant);
+        state.participants.push(participant);
     }
-    let state = backend.remote_state.get_mut();
     (state.lost_participant, state.began_writable) = (image.lost_participant, image.began_writable);
     (state.constraints, state.deferred_checks) = (image.constraints, image.deferred_checks);
 }

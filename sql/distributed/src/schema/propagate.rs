@@ -139,7 +139,8 @@ pub(crate) async fn propagate_ddl(backend: &mut Backend, ddl: &Ddl, deadline: Op
     }
     foreign_keys::validate_new_foreign_keys(backend, ddl, deadline).await?;
     if let Some(keyed) = partitions::newly_keyed(&backend.catalog(), ddl)
-        && let Some(placed) = redistribute::first_placement(backend, &keyed)
+        && let Some(placed) =
+            redistribute::first_placement(&backend.core, &backend.catalog(), backend.remote_state.get(), &keyed)
     {
         Box::pin(offline_move::move_tree(backend, &Arc::new(keyed), &placed, deadline)).await?;
     }

@@ -14,12 +14,14 @@ use cairn_sql_catalog::{Catalog, Oid, changes};
 use cairn_sql_commands::ddl::{DdlContext, apply};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::NullClient;
+use cairn_sql_exec::core::Core;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::moved_rows::MovingRows;
 use cairn_sql_router::placement::TableLocation;
 use cairn_sql_router::sharding::{distribution_columns, quoted_column_list, types_of};
 use cairn_sql_types::TypeId;
 
+use crate::participant::pool::DistributedState;
 use crate::query::fetched::RowBuffer;
 use crate::query::results;
 use crate::schema::offline_move;
@@ -58,7 +60,9 @@ pub(crate) async fn detach_misplaced_tables(
             let left = distribution_columns(table).iter().copied().filter(|at| !table.columns[*at].dropped).collect();
             set_distribution(backend, table, Distribution::By(left), deadline).await?;
             misplaced.push(table.oid);
-        } else if was.spread.is_none() && first_placement(backend, table).is_some() {
+        } else if was.spread.is_none()
+            && first_placement(&backend.core, &backend.catalog(), backend.remote_state.get(), table).is_some()
+        {
             misplaced.push(table.oid);
         }
     }
@@ -68,21 +72,25 @@ pub(crate) async fn detach_misplaced_tables(
 /// Places a table that has just become sharded like a new table with the same key. Returns `None` if its rows need
 /// not move. Also returns `None` if the transaction lacks a snapshot of a required replica set; the rebalancer then
 /// moves the rows later.
-pub(super) fn first_placement(backend: &Backend, table: &Table) -> Option<Table> {
-    let (catalog, key) = (backend.catalog(), types_of(table, distribution_columns(table)));
+pub(super) fn first_placement(
+    core: &Core,
+    catalog: &Catalog,
+    state: &DistributedState,
+    table: &Table,
+) -> Option<Table> {
+    let key = types_of(table, distribution_columns(table));
     let mut sharded = catalog.tables().filter(|other| other.spread.is_some() && other.oid != table.oid);
     let alike = sharded.find(|other| other.tier == table.tier && types_of(other, distribution_columns(other)) == key);
     let (replica_sets, spread) = match alike {
         Some(other) => (other.clusters.clone(), other.spread.clone()),
         None => {
-            let tiers = backend.core.remote_tiers();
+            let tiers = core.remote_tiers();
             let tier = tiers.iter().find(|tier| Some(tier.name.as_str()) == table.tier.as_deref())?;
             let (sets, weights): (Vec<Arc<str>>, Vec<u32>) =
                 tier.clusters.iter().filter(|set| set.1 > 0).cloned().unzip();
             (sets, Some(BucketPlacement::at_rest(BucketMap::new(&weights))))
         }
     };
-    let state = backend.remote_state.get();
     let can_write = replica_sets.iter().all(|set| state.can_use_shard(set));
     let moves = !replica_sets.is_empty() && replica_sets != table.clusters;
     (moves && can_write).then(|| Table { clusters: replica_sets, spread, ..table.clone() })
@@ -137,7 +145,9 @@ pub(crate) async fn redistribute_table(
         false => (quoted_column_list(&table, &all), types_of(&table, &all)),
     };
     let was = backend.remote_state.get().catalog_before_ddl.as_ref().and_then(|before| before.table(table.oid));
-    let placed = was.filter(|was| was.spread.is_none()).and_then(|_| first_placement(backend, &table));
+    let placed = was
+        .filter(|was| was.spread.is_none())
+        .and_then(|_| first_placement(&backend.core, &backend.catalog(), backend.remote_state.get(), &table));
     let text = match placed {
         // The table is created again, which is cheaper than deleting its rows.
         Some(_) => format!("SELECT {returned} FROM {}", backend.qualified_table_name(&table)),

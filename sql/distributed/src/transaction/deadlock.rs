@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::core::Core;
+use cairn_sql_exec::core::activity::SessionActivity;
 use cairn_sql_exec::core::wait_graph::{self, LockWait};
 use cairn_sql_exec::lease::requests::{CatalogReply, CatalogRequest};
 use cairn_sql_types::{SqlError, SqlState};
@@ -75,7 +76,9 @@ pub(crate) async fn await_remote<T>(
     let response = tokio::select! {
         biased;
         response = backend.interruptible(deadline, response_future) => response,
-        deadlock = async { Box::pin(detect_distributed_deadlock(backend, remotes)).await } => Err(deadlock),
+        deadlock = async {
+            Box::pin(detect_distributed_deadlock(&backend.core, backend.process, &backend.activity, remotes)).await
+        } => Err(deadlock),
     };
     let was_blocked = !backend.activity.remote_blockers.take().is_empty();
     if was_blocked && let Err(error) = &response {
@@ -92,13 +95,17 @@ fn shard_names(remotes: &[RemoteSessionId]) -> Vec<String> {
 }
 
 /// Polls the wait-for graph, and returns only when it finds a deadlock.
-pub(crate) async fn detect_distributed_deadlock(backend: &Backend, remotes: &[RemoteSessionId]) -> SqlError {
-    let (core, process) = (&backend.core, backend.process);
+pub(crate) async fn detect_distributed_deadlock(
+    core: &Rc<Core>,
+    process: i32,
+    activity: &SessionActivity,
+    remotes: &[RemoteSessionId],
+) -> SqlError {
     loop {
         core.sleep(DEADLOCK_TIMEOUT).await;
         let own = waits_on(core, &shard_names(remotes)).await.into_iter().filter(|wait| wait.process == process);
         let blockers: Vec<i32> = own.flat_map(|wait| wait.blockers).collect();
-        backend.activity.remote_blockers.borrow_mut().clone_from(&blockers);
+        activity.remote_blockers.borrow_mut().clone_from(&blockers);
         // The shards answer at different times, so a cycle counts only if it is still there.
         if !blockers.is_empty()
             && let Some(cycle) = search(core, process).await

@@ -90,6 +90,11 @@ async fn take_snapshot(
     let active = backend.state.active().expect("the transaction has a snapshot");
     let catalog = complete_on_follower(&core, &database, active).await?;
     backend.remote_state.get_mut().last_follower_read = time.at;
-    register_snapshot(backend, Rc::new(DistributedSnapshot::on_followers(&database, time, catalog)));
+    register_snapshot(
+        &backend.core,
+        backend.process,
+        backend.remote_state.get_mut(),
+        Rc::new(DistributedSnapshot::on_followers(&database, time, catalog)),
+    );
     Ok(())
 }

@@ -52,7 +52,7 @@ impl DetachedTransaction {
     /// Takes the transaction and its participants out of a backend, which becomes idle.
     pub fn take(backend: &mut Backend) -> (Self, Vec<DetachedSession>) {
         let snapshot = export_snapshot(backend);
-        let (distributed, participants) = take_image(backend);
+        let (distributed, participants) = take_image(&backend.core, &backend.state, backend.remote_state.get_mut());
         let (participants, sessions) = participants.into_iter().map(|(image, remote)| (image, remote.detach())).unzip();
         (Self { local: MovingTransaction::take(backend), snapshot, distributed, participants }, sessions)
     }
@@ -79,7 +79,7 @@ impl DetachedTransaction {
             let remote = resume(&backend.core, &image.shard, connection, key);
             resumed.push((image, remote));
         }
-        restore_image(backend, distributed, resumed);
+        restore_image(&backend.core, &backend.state, backend.remote_state.get_mut(), distributed, resumed);
         Ok(())
     }
 }

@@ -289,7 +289,7 @@ fn uses_catalog_shard(catalog: &Catalog, prepared: &Prepared) -> bool {
 /// current placement. Fails with 40001 if the snapshot cannot advance.
 fn ensure_current_placement(backend: &mut Backend, prepared: &Prepared) -> Result<(), Failure> {
     let begins = !backend.in_block() && !backend.remote_state.get().has_snapshot;
-    if !snapshot_predates_move(backend, prepared) {
+    if !snapshot_predates_move(&backend.catalog(), &backend.state, backend.remote_state.get(), prepared) {
         return Ok(());
     }
     let (core, lasts) = (backend.core.clone(), needs_distributed_snapshot(backend.remote_state.get(), &backend.state));
@@ -300,22 +300,30 @@ fn ensure_current_placement(backend: &mut Backend, prepared: &Prepared) -> Resul
     if let Some(active) = backend.state.active().filter(|_| begins || !lasts) {
         core.with_shard(|shard| shard.see_newest(&mut active.txn));
     }
-    if snapshot_predates_move(backend, prepared) { Err(rows_moved_error(prepared).into()) } else { Ok(()) }
+    if snapshot_predates_move(&backend.catalog(), &backend.state, backend.remote_state.get(), prepared) {
+        Err(rows_moved_error(prepared).into())
+    } else {
+        Ok(())
+    }
 }
 
 /// Returns whether rows of a statement's tables have moved since the transaction's snapshot. If each participant takes
 /// its own snapshot, only the existing ones count.
-fn snapshot_predates_move(backend: &Backend, prepared: &Prepared) -> bool {
-    let (Some(active), state) = (backend.state.active_ref(), backend.remote_state.get()) else { return false };
+fn snapshot_predates_move(
+    catalog: &Catalog,
+    transaction: &TransactionState,
+    state: &DistributedState,
+    prepared: &Prepared,
+) -> bool {
+    let Some(active) = transaction.active_ref() else { return false };
     let is_per_shard = active.isolation == IsolationLevel::Serializable
-        && !needs_distributed_snapshot(backend.remote_state.get(), &backend.state)
+        && !needs_distributed_snapshot(state, transaction)
         || matches!(state.snapshot_mode, SnapshotMode::SingleShard(_));
     let is_old = |table: &Table| match state.snapshot() {
         Some(snapshot) => snapshot.predates_rewrite_of(table),
         None if is_per_shard && !table.clusters.is_empty() => state.began_before(table.rewritten_at, &table.clusters),
         None => active.txn.snapshot() < table.rewritten_at,
     };
-    let catalog = backend.catalog();
     let mut tables = prepared.tables().iter().filter_map(|used| catalog.table(used.table));
     !fault!(LookAtOldPlaces) && tables.any(|table| table.rewritten_at != Timestamp::MAX && is_old(table))
 }
@@ -361,7 +369,7 @@ async fn take_block_snapshot(backend: &mut Backend, deadline: Option<Instant>) -
     snapshot
         .has_reader
         .set(snapshot.has_reader.get() || pool::is_always_read_only(backend.remote_state.get(), &backend.state));
-    register_snapshot(backend, snapshot);
+    register_snapshot(&backend.core, backend.process, backend.remote_state.get_mut(), snapshot);
     // Without remote tables the local snapshot may advance as on a single server.
     if sets_in_use(&backend.core, &backend.catalog()).is_empty() { Ok(()) } else { keep_local_snapshot(backend) }
 }
@@ -394,10 +402,10 @@ pub(super) fn sets_in_use(core: &Core, catalog: &Arc<Catalog>) -> Rc<[Arc<str>]>
     known.sets.clone()
 }
 
-pub(super) fn register_snapshot(backend: &mut Backend, snapshot: SnapshotRef) {
-    let (registry, process) = (backend.core.remote_state.get().snapshots.clone(), backend.process);
+pub(super) fn register_snapshot(core: &Core, process: i32, state: &mut DistributedState, snapshot: SnapshotRef) {
+    let registry = core.remote_state.get().snapshots.clone();
     registry.borrow_mut().insert(process, snapshot.clone());
-    backend.remote_state.get_mut().snapshot_registration = Some(SnapshotRegistration { registry, process, snapshot });
+    state.snapshot_registration = Some(SnapshotRegistration { registry, process, snapshot });
 }
 
 /// Makes a block read the coordinator's own tables at its snapshot, even after a lock wait.
@@ -480,6 +488,6 @@ pub fn restore_snapshot(backend: &mut Backend, image: SnapshotImage) {
         let snapshot =
             DistributedSnapshot::new(&backend.core, &backend.database, SnapshotTime::import(&backend.core, time));
         snapshot.has_reader.set(image.has_reader);
-        register_snapshot(backend, Rc::new(snapshot));
+        register_snapshot(&backend.core, backend.process, backend.remote_state.get_mut(), Rc::new(snapshot));
     }
 }

@@ -148,7 +148,7 @@ impl Run<'_> {
             backend.statement.scratch.discard_progress();
             backend.offloaded.clear();
         }
-        input.discard(backend);
+        input.discard(&backend.core);
         if self.can_escalate && matches!(done, Ok(Some(_))) {
             self.prepared.escalation_backoff.succeed();
         }

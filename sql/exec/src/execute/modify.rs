@@ -19,6 +19,7 @@ use cairn_txn::ReadLog;
 use crate::backend::Backend;
 use crate::client::Client;
 use crate::command_name::command_name;
+use crate::core::Core;
 use crate::execute::driver::Run;
 use crate::execute::remote_routines::TableWatch;
 use crate::execute::sinks::ClientOutput;
@@ -257,9 +258,9 @@ impl InputRows {
 
     /// Frees the rows without holding the core.
     #[inline]
-    pub(crate) fn discard(self, backend: &Backend) {
+    pub(crate) fn discard(self, core: &Core) {
         if self.rows.len() > DISCARDED_ROWS_MAX {
-            backend.core.analytics.discard(self.rows);
+            core.analytics.discard(self.rows);
         }
     }
 }

@@ -97,7 +97,8 @@ pub(crate) enum OffloadPolicy<'a> {
 pub(crate) async fn run_offloaded_call(backend: &Backend, deadline: Option<Instant>) -> Result<(), SqlError> {
     let awaited = backend.connection.sequences.borrow_mut().awaited.take();
     if let Some(sequence) = awaited {
-        let refill = Box::pin(sequence_ranges::refill(backend, &sequence));
+        let refill =
+            Box::pin(sequence_ranges::refill(&backend.core, backend.database.oid, &backend.settings, &sequence));
         backend.interruptible(deadline, refill).await??;
         backend.connection.sequences.borrow_mut().refilled.push(sequence.oid);
         return Ok(());

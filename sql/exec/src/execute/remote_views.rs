@@ -8,6 +8,8 @@
 use crate::backend::Backend;
 use crate::execute::remote_routines;
 use crate::plan::prepared::Prepared;
+use crate::settings::Settings;
+use crate::transaction::state::TransactionState;
 
 /// The view numbers of a coordinator's session. Zero means no view, so that reads see all writes.
 #[derive(Debug, Default)]
@@ -36,10 +38,10 @@ impl RemoteViews {
 }
 
 /// Starts a statement. A participant records the view for a number that it has not seen.
-pub(crate) fn begin_statement(backend: &mut Backend) {
-    backend.remote_views.own = backend.remote_views.inherited;
-    let (newest, _) = backend.settings.decoded().views;
-    if let Some(active) = backend.state.active()
+pub(crate) fn begin_statement(views: &mut RemoteViews, settings: &Settings, state: &mut TransactionState) {
+    views.own = views.inherited;
+    let (newest, _) = settings.decoded().views;
+    if let Some(active) = state.active()
         && newest > active.numbered_views.last().map_or(0, |(number, _)| *number)
     {
         active.numbered_views.push((newest, active.txn.current_view()));

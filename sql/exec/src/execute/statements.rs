@@ -151,7 +151,7 @@ impl Backend {
         self.statement.scratch.delegated_keys.clone_from(&decoded.delegated_keys);
         if decoded.captured_tables.is_some() || decoded.views.0 != 0 || self.core.has_remote_tiers() {
             self.remote.begin_change_capture(self);
-            remote_views::begin_statement(self);
+            remote_views::begin_statement(&mut self.remote_views, &self.settings, &mut self.state);
         }
         Ok(())
     }

@@ -13,13 +13,13 @@ use cairn_sql_types::SqlError;
 use rustc_hash::FxHashMap;
 use serde::{Deserialize, Serialize};
 
-use crate::backend::Backend;
 use crate::core::Core;
 use crate::failure::serialization_failure;
 use crate::functions::sequences::sequence_exhausted_error;
 use crate::lease::cache::{CatalogCache, lock};
 use crate::lease::requests::{CatalogReply, CatalogRequest};
 use crate::lease::rules::LEASE;
+use crate::settings::Settings;
 
 const RANGE_VALUES_MAX: u32 = 65_536;
 /// The next range is twice as large if one lasts less than this, and half as large if it lasts ten times as long.
@@ -125,8 +125,12 @@ pub(crate) fn put_back(core: &Core, place: Oid, value: i64) {
 }
 
 /// Reserves a new range for a coordinator, unless another session has done so meanwhile.
-pub(crate) async fn refill(backend: &Backend, sequence: &Sequence) -> Result<(), SqlError> {
-    let (core, database) = (&*backend.core, backend.database.oid);
+pub(crate) async fn refill(
+    core: &Core,
+    database: Oid,
+    settings: &Settings,
+    sequence: &Sequence,
+) -> Result<(), SqlError> {
     let cache = cache_of(core).ok_or_else(|| SqlError::internal("this core is not a coordinator"))?;
     let requesting = core.timeout(LEASE, cache.sequences.requesting.lock()).await;
     let _requesting = requesting.map_err(|_| serialization_failure("could not reserve sequence values"))?;
@@ -136,7 +140,7 @@ pub(crate) async fn refill(backend: &Backend, sequence: &Sequence) -> Result<(),
         let wanted = match last.map(|last| (last, core.instant().saturating_duration_since(last.made))) {
             Some((last, _)) if last.range.count > 0 => return Ok(()),
             // A forced hand-over must not change any answer, but it would leave the rest of a range as a gap.
-            _ if cache.is_remote() && backend.settings.decoded().handover_position > 0 => 1,
+            _ if cache.is_remote() && settings.decoded().handover_position > 0 => 1,
             Some((last, life)) if life < SHORT_LIFE => RANGE_VALUES_MAX.min(last.wanted * 2),
             Some((last, life)) if life < 10 * SHORT_LIFE => last.wanted,
             Some((last, _)) => last.wanted.div_ceil(2),

@@ -9,15 +9,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cairn_base::SpaceId;
-use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::cumulative::RelationCounter;
 use cairn_sql_catalog::schema::Table;
+use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_short::{SampleSlot, Statistics, TableStatistics};
 use cairn_sql_types::{SqlError, guard};
 use cairn_txn::{KeyRange, Txn, TxnId};
 use rustc_hash::FxHashMap;
 
 use crate::backend::Backend;
+use crate::core::Core;
 use crate::execute::interrupts::wait_applied;
 use crate::execute::offload::run_on_pool;
 use crate::plan::sampler::{SampleJob, Sampler};
@@ -112,7 +113,7 @@ impl StatisticsCache {
             next_check,
             next_sample: now,
         };
-        if new.slot.version() == 0 && new.job(backend, table).changes < SAMPLED_ROWS_MIN {
+        if new.slot.version() == 0 && new.job(&backend.core, backend.catalog(), table).changes < SAMPLED_ROWS_MIN {
             new.next_check = now;
         }
         work(tables.entry(table.space).insert_entry(new).into_mut())
@@ -171,18 +172,18 @@ impl CachedTable {
         if now < self.next_sample || rows < SAMPLED_ROWS_MIN && self.slot.version() == 0 || backend.is_in_past() {
             return;
         }
-        let job = self.job(backend, table);
+        let job = self.job(&backend.core, backend.catalog(), table);
         if self.slot.is_outdated(table, rows, job.changes) {
             self.next_sample = now + SAMPLE_INTERVAL;
             backend.core.statistics.sampler.submit(job, &backend.core.analytics);
         }
     }
 
-    fn job(&self, backend: &Backend, table: &Arc<Table>) -> SampleJob {
-        let counts = backend.core.cumulative.instance().relation_counts(self.database, table.oid);
+    fn job(&self, core: &Core, catalog: Arc<Catalog>, table: &Arc<Table>) -> SampleJob {
+        let counts = core.cumulative.instance().relation_counts(self.database, table.oid);
         let changes = [RelationCounter::Inserted, RelationCounter::Updated, RelationCounter::Deleted];
         let changes = changes.into_iter().map(|counter| counts.get(counter).unsigned_abs()).sum();
-        let (catalog, engines) = (backend.catalog(), backend.core.engines.clone());
+        let engines = core.engines.clone();
         SampleJob { table: table.clone(), catalog, engines, slot: self.slot.clone(), changes }
     }
 }
@@ -210,7 +211,7 @@ pub async fn analyze(backend: &Backend, named: &[Arc<Table>], deadline: Option<I
     let job = |table: &Arc<Table>| {
         backend.core.statistics.with_entry(backend, table, |entry| {
             entry.next_sample = backend.core.instant() + SAMPLE_INTERVAL;
-            entry.job(backend, table)
+            entry.job(&backend.core, backend.catalog(), table)
         })
     };
     let jobs: Vec<SampleJob> = tables.into_iter().filter(|table| !table.is_partitioned()).map(job).collect();

@@ -20,7 +20,7 @@ use crate::core::{Core, from_postgres_micros, to_postgres_micros};
 use crate::failure::{catalog_error, serialization_failure, txn_error};
 use crate::plan::prepared::Prepared;
 use crate::transaction::control;
-use crate::transaction::state::ActiveTransaction;
+use crate::transaction::state::{ActiveTransaction, TransactionState};
 
 const SNAPSHOT_TOO_OLD: SqlState = SqlState::of(b"72000");
 /// The number of past catalogs that a core caches.
@@ -174,20 +174,27 @@ pub(crate) fn check_past_statement(backend: &Backend, prepared: &Prepared) -> Re
     if prepared.bound.as_ref().is_some_and(|bound| bound.flags.sequences) {
         return Err(SqlError::unsupported("reading the state of a sequence in the past"));
     }
-    prepared.tables().iter().try_for_each(|used| check_past_table(backend, used.table))
+    prepared
+        .tables()
+        .iter()
+        .try_for_each(|used| check_past_table(&backend.core, &backend.catalog(), &backend.state, used.table))
 }
 
 /// Checks that a past transaction can read a table.
-pub(crate) fn check_past_table(backend: &Backend, table: Oid) -> Result<(), SqlError> {
-    let catalog = backend.catalog();
+pub(crate) fn check_past_table(
+    core: &Core,
+    catalog: &Catalog,
+    state: &TransactionState,
+    table: Oid,
+) -> Result<(), SqlError> {
     let Some(table) = catalog.table(table) else { return Ok(()) };
-    if let Some(set) = table.clusters.iter().find(|set| !backend.core.replica_sets.borrow().contains(set)) {
+    if let Some(set) = table.clusters.iter().find(|set| !core.replica_sets.borrow().contains(set)) {
         let message = format!("table \"{}\" at the requested time is no longer retained", table.name);
         return Err(SqlError::new(SNAPSHOT_TOO_OLD, message).detail(format!("Replica set \"{set}\" has been removed.")));
     }
     // A leader with a shorter history may have removed it.
-    if backend.core.with_shard(|shard| table.spaces().any(|space| History::is_dropped(shard, space))) {
-        if backend.state.active_ref().is_some_and(|active| !active.txn.is_in_past()) {
+    if core.with_shard(|shard| table.spaces().any(|space| History::is_dropped(shard, space))) {
+        if state.active_ref().is_some_and(|active| !active.txn.is_in_past()) {
             return Err(serialization_failure(format!("table \"{}\" has changed since the snapshot", table.name)));
         }
         let message = format!("table \"{}\" at the requested time is no longer retained", table.name);

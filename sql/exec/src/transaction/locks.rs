@@ -260,7 +260,7 @@ pub async fn lock_table(
         if !mode.is_weak() {
             backend.check_writable("LOCK TABLE")?;
         }
-        return Ok(time_travel::check_past_table(backend, table)?);
+        return Ok(time_travel::check_past_table(&backend.core, &backend.catalog(), &backend.state, table)?);
     }
     if backend.core.is_coordinator() {
         return Ok(table_locks::list(backend, std::iter::once((table, mode)))?);

@@ -14,6 +14,7 @@ use cairn_sql_types::SqlError;
 use cairn_txn::{Access, TableLockMode};
 
 use crate::backend::Backend;
+use crate::core::Core;
 use crate::lease::cache::{CatalogCache, lock};
 use crate::lease::fence::{VERSION_SETTING, outdated_catalog_error};
 use crate::lease::grantor;
@@ -35,11 +36,11 @@ pub(crate) struct SessionLocks {
 
 impl SessionLocks {
     #[cold]
-    fn register(backend: &Backend, cache: &Arc<CatalogCache>) -> Self {
+    fn register(core: &Core, process: i32, database: Oid, cache: &Arc<CatalogCache>) -> Self {
         let list = Arc::new(Mutex::new(LockList {
-            process: backend.process,
-            transaction: backend.core.next_random() >> 1,
-            database: backend.database.oid.0,
+            process,
+            transaction: core.next_random() >> 1,
+            database: database.0,
             ..LockList::default()
         }));
         cache.locks.register(&list);
@@ -115,7 +116,11 @@ pub(crate) fn is_distributed(catalog: &Catalog, table: Oid) -> bool {
 #[doc(hidden)]
 pub fn list(backend: &mut Backend, tables: impl Iterator<Item = (Oid, TableLockMode)> + Clone) -> Result<(), SqlError> {
     let Some(cache) = backend.core.catalog_cache() else { return Ok(()) };
-    let mut locks = backend.transaction.table_locks.take().unwrap_or_else(|| SessionLocks::register(backend, cache));
+    let mut locks = backend
+        .transaction
+        .table_locks
+        .take()
+        .unwrap_or_else(|| SessionLocks::register(&backend.core, backend.process, backend.database.oid, cache));
     let added = locks.add(backend, tables);
     backend.transaction.table_locks = Some(locks);
     added

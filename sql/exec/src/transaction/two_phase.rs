@@ -381,7 +381,7 @@ async fn prepare_with(
     if let Some(transaction) = core.prepared.table().get_mut(&number) {
         transaction.promised = true;
     }
-    transfer_advisory_locks(backend, number);
+    transfer_advisory_locks(&backend.core, backend.process, &mut backend.transaction_locks, number);
     core.transaction_ids.borrow_mut().prepare(backend.process, lock_owner_pid(number));
     Ok((PreparedHandle { number, wait: commit.wait.unwrap_or(LogIndex::ZERO).max(wait) }, commit.at))
 }
@@ -443,7 +443,7 @@ pub fn check_preparable(backend: &mut Backend, is_distributed: bool) -> Result<(
     if (active.catalog.is_some() && !is_distributed) || active.shared.is_some() {
         return Err(SqlError::unsupported("PREPARE TRANSACTION after a schema change"));
     }
-    advisory_locks_to_prepare(backend).map(drop)
+    advisory_locks_to_prepare(&backend.core, backend.process, &backend.transaction_locks).map(drop)
 }
 
 /// Reserves a transaction identifier.
@@ -464,7 +464,7 @@ fn reserve_gid(
         let error = SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "prepared transactions are disabled");
         return Err(error.hint(format!("Set {LIMIT_SETTING} to a nonzero value.")));
     }
-    let advisory = advisory_locks_to_prepare(backend);
+    let advisory = advisory_locks_to_prepare(&backend.core, backend.process, &backend.transaction_locks);
     let mut prepared = backend.core.prepared.table();
     if prepared.values().any(|transaction| transaction.gid == gid) {
         let message = format!("transaction identifier \"{gid}\" is already in use");
@@ -493,10 +493,14 @@ fn reserve_gid(
     Ok(GidReservation { core: backend.core.clone(), number, kept: false })
 }
 
-fn advisory_locks_to_prepare(backend: &Backend) -> Result<Vec<AdvisoryLock>, SqlError> {
+fn advisory_locks_to_prepare(
+    core: &Core,
+    process: i32,
+    held: &[(AdvisoryKey, AdvisoryMode)],
+) -> Result<Vec<AdvisoryLock>, SqlError> {
     let mut locks = Vec::new();
-    for (key, mode) in &backend.transaction_locks {
-        if backend.core.advisory.has_session_lock(backend.process, *key) {
+    for (key, mode) in held {
+        if core.advisory.has_session_lock(process, *key) {
             let message =
                 "cannot PREPARE while holding both session-level and transaction-level locks on the same object";
             return Err(SqlError::unsupported_message(message));
@@ -507,9 +511,9 @@ fn advisory_locks_to_prepare(backend: &Backend) -> Result<Vec<AdvisoryLock>, Sql
     Ok(locks)
 }
 
-fn transfer_advisory_locks(backend: &mut Backend, number: u32) {
-    for (key, mode) in backend.transaction_locks.drain(..) {
-        backend.core.advisory.transfer(backend.process, lock_owner_pid(number), key, mode);
+fn transfer_advisory_locks(core: &Core, process: i32, held: &mut Vec<(AdvisoryKey, AdvisoryMode)>, number: u32) {
+    for (key, mode) in held.drain(..) {
+        core.advisory.transfer(process, lock_owner_pid(number), key, mode);
     }
 }
 

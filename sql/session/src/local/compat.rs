@@ -12,6 +12,7 @@ use crate::core::Core;
 use crate::local::objects::ObjectImages;
 use crate::local::{MovingSession, OpenParticipant, PIPE_BYTES, ShardCoordinator, reader, reader_policy};
 use crate::session::Session;
+use crate::state::SessionStateExt;
 
 /// The state from which a reader core opens a copy of a session, for autocommit reads.
 #[derive(Debug)]
@@ -42,7 +43,10 @@ impl Session {
         let backend = &mut self.backend;
         backend.consecutive_reads = 0;
         (reader_policy::can_leave(backend) && backend.settings.decoded().idle_session_timeout_ms == 0).then(|| {
-            SessionState { original: BackendImage::of(backend), statements: ObjectImages::of_statements(backend) }
+            SessionState {
+                original: BackendImage::of(backend),
+                statements: ObjectImages::of_statements(backend.session_state.get_mut()),
+            }
         })
     }
 

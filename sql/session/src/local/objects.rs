@@ -123,12 +123,12 @@ impl ObjectImages {
     pub(super) fn take(backend: &mut Backend) -> Self {
         let portals = std::mem::take(&mut backend.session_state.get_mut().portals).into_entries().map(PortalImage::of);
         let portals = portals.map(|(statement, portal)| (image_of(&statement), portal)).collect();
-        Self { portals, ..Self::of_statements(backend) }
+        Self { portals, ..Self::of_statements(backend.session_state.get_mut()) }
     }
 
     /// Copies only the statements.
-    pub(crate) fn of_statements(backend: &mut Backend) -> Self {
-        let NamedObjects { statements, movement, .. } = backend.session_state.get_mut();
+    pub(crate) fn of_statements(objects: &mut NamedObjects) -> Self {
+        let NamedObjects { statements, movement, .. } = objects;
         let copy = || statements.with_names().map(|(name, statement)| (name.clone(), image_of(statement))).collect();
         let named = movement.exported.at(statements.version()).cloned().unwrap_or_else(copy);
         movement.exported.0 = Some((statements.version(), named.clone()));

@@ -15,6 +15,7 @@ use cairn_sql_exec::client::{Client, NullClient};
 use cairn_sql_exec::execute::output;
 use cairn_sql_exec::execute::statements::{Completed, ResultOptions, send_deferred_notices};
 use cairn_sql_exec::failure::{Failure, serialization_failure};
+use cairn_sql_exec::layers::{SessionSlot, Slot};
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate::{self, is_plan_current};
 use cairn_sql_exec::settings::Settings;
@@ -56,8 +57,8 @@ pub(super) struct History {
     failed_text: Option<Rc<str>>,
 }
 
-fn movement(backend: &mut Backend) -> &mut Movement {
-    &mut backend.session_state.get_mut().movement
+fn movement(state: &mut Slot<SessionSlot>) -> &mut Movement {
+    &mut state.get_mut().movement
 }
 
 pub(super) fn utility_of(prepared: &Prepared) -> Option<&Utility> {
@@ -77,7 +78,9 @@ pub(crate) fn may_run(backend: &mut Backend, prepared: &Prepared) -> bool {
     let is_current = match utility_of(prepared) {
         Some(Utility::Prepare { name, .. }) if !portal::copy_may_store(backend, name) => return false,
         // Only the original session can show the name in `pg_stat_activity`.
-        Some(Utility::Set { name, .. }) if name == "application_name" && !movement(backend).is_accepted => {
+        Some(Utility::Set { name, .. })
+            if name == "application_name" && !movement(&mut backend.session_state).is_accepted =>
+        {
             return false;
         }
         Some(_) if prepared.tables().is_empty() => true,
@@ -115,7 +118,7 @@ pub(crate) async fn run(
             Box::pin(roll_back_attempt(backend)).await?;
         } else if utility.is_some() || count_requests(backend) != requests || backend.output_control().was_flushed.get()
         {
-            movement(backend).history.failed_text = Some(prepared.text.clone());
+            movement(&mut backend.session_state).history.failed_text = Some(prepared.text.clone());
             return Err(too_late_error().into());
         } else {
             backend.undo_side_effects();
@@ -124,7 +127,7 @@ pub(crate) async fn run(
         return done;
     }
     let ended = if is_attempt { end_attempt(backend) } else { Ok(()) };
-    let progress = &mut movement(backend).progress;
+    let progress = &mut movement(&mut backend.session_state).progress;
     progress.statements = progress.statements.saturating_add(u32::from(utility.is_none()));
     (progress.ends_transaction, progress.has_followed) = (options.alone, false);
     progress.has_committed |= done.is_ok() && matches!(utility, Some(Utility::Commit { .. }));
@@ -147,7 +150,7 @@ fn admit(
         return Err(Failure::Move);
     }
     if matches!(backend.state, TransactionState::Idle) {
-        movement(backend).progress.statements = 0;
+        movement(&mut backend.session_state).progress.statements = 0;
     }
     let is_refused = match utility_of(prepared) {
         None | Some(Utility::Commit { .. } | Utility::Rollback { .. }) => {
@@ -155,7 +158,9 @@ fn admit(
         }
         Some(_) => prepared.non_transactional_command().is_some() && !options.alone,
     };
-    if is_refused || movement(backend).history.failed_text.take_if(|text| *text == prepared.text).is_some() {
+    if is_refused
+        || movement(&mut backend.session_state).history.failed_text.take_if(|text| *text == prepared.text).is_some()
+    {
         return Err(Failure::Move);
     }
     if let Some(Utility::Copy(copy)) = utility_of(prepared).filter(|_| !backend.is_failed()) {
@@ -163,16 +168,16 @@ fn admit(
         let locks = copy_locks(&backend.catalog(), copy);
         table_locks::list(backend, locks.into_iter())?;
         // COPY cannot be repeated, so the session must not follow the statements of its triggers.
-        movement(backend).progress.has_followed = true;
+        movement(&mut backend.session_state).progress.has_followed = true;
     }
-    let forwarded = movement(backend).history.forwarded.take();
+    let forwarded = movement(&mut backend.session_state).history.forwarded.take();
     let Some(shard) = sibling_with_rows(backend, prepared, params) else { return Ok(()) };
     let count = 1 + forwarded.filter(|(last, _)| last == shard).map_or(0, |(_, count)| count);
     if is_autocommit(&backend.state, options)
         && count < AUTOCOMMITS_BEFORE_MOVE
         && admission(backend, prepared) == Admission::Run
     {
-        movement(backend).history.forwarded = Some((shard.clone(), count));
+        movement(&mut backend.session_state).history.forwarded = Some((shard.clone(), count));
         return Ok(());
     }
     Err(follow(backend.session_state.get_mut(), shard))
@@ -265,12 +270,12 @@ async fn roll_back_attempt(backend: &mut Backend) -> Result<(), SqlError> {
 /// Commits the implicit transaction, or fails with a move request.
 pub(crate) async fn commit_implicit(backend: &mut Backend, client: &mut impl Client) -> Result<(), Failure> {
     if is_handover_forced(&backend.settings, backend.session_state.get())
-        && !movement(backend).progress.ends_transaction
+        && !movement(&mut backend.session_state).progress.ends_transaction
     {
         return Err(Failure::Move);
     }
     let done = control::commit_transaction(backend, client).await;
-    movement(backend).progress.has_committed |= done.is_ok();
+    movement(&mut backend.session_state).progress.has_committed |= done.is_ok();
     done.map_err(|error| Failure::from(if is_move_request(&error) { too_late_error() } else { error }))
 }
 
