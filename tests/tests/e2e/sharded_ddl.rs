@@ -196,6 +196,22 @@ fn intarray_of_another_database_does_not_replace_operators() {
 }
 
 #[test]
+fn a_schema_is_not_renamed_under_the_first_distributed_table() {
+    let mut cluster = Cluster::start_with(1, &[]);
+    let [mut a, mut b] = sessions(|| cluster.connect(0));
+    a.ok("create schema s");
+    a.ok("begin isolation level read committed; alter schema s rename to renamed");
+    cluster.command(&["tier", "hot"]).expect("the tier is new");
+    let mut instance = cluster.another(1);
+    instance.set_parameter("instance.tier", "hot");
+    cluster.admit(instance);
+    cluster.until("hot/1: 1 copy");
+    b.ok(&format!("begin; create table s.t (id int primary key) {HOT}; insert into s.t values (1)"));
+    assert_eq!(a.err("commit"), "40001");
+    assert_eq!(b.ok("commit; table s.t").value(), "1");
+}
+
+#[test]
 #[ignore = "needs release 2d5d1185 in CAIRN_OLD_BIN"]
 fn copies_survive_an_upgrade_and_a_failover() {
     let old = std::path::PathBuf::from(std::env::var_os("CAIRN_OLD_BIN").expect("CAIRN_OLD_BIN is set"));

@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use cairn_sql_catalog::object_locks::ObjectLock;
+use cairn_sql_catalog::remote_ddl::copies::RemoteLock;
 use cairn_sql_catalog::{Edit, Oid, changes};
 use cairn_sql_types::SqlError;
-use cairn_txn::{Lock, LockMode, TableLockMode};
+use cairn_txn::{Lock, LockMode, TableLockMode, Txn};
 
 use crate::backend::Backend;
+use crate::core::Core;
 use crate::failure::{catalog_error, serialization_failure, txn_error};
 use crate::lease::grantor::{self, ClosedTable};
 use crate::transaction::locks::{table_tag, wait_for_lock};
@@ -49,12 +51,24 @@ impl ClosedTables {
     }
 }
 
+/// Returns whether another transaction has uncommitted tables on a replica set.
+fn others_create_remote_tables(core: &Core, txn: &Txn, database: Oid) -> bool {
+    let tiers = core.remote_tiers();
+    let mut locks =
+        tiers.iter().flat_map(|tier| &tier.clusters).map(|(set, _)| RemoteLock::NewTables(set).of(database));
+    core.with_shard(|shard| locks.any(|lock| lock.would_wait(shard, txn, LockMode::Update)))
+}
+
 /// Locks and stores the definitions of the tables with [additive](changes) changes, before a commit or a prepare.
 pub async fn store_additive_changes(backend: &mut Backend) -> Result<(), SqlError> {
     let private = backend.state.active_ref().and_then(|active| active.catalog.as_deref());
     if private.is_some_and(changes::assumes_no_shards)
         && backend.core.has_remote_tiers()
-        && backend.database.catalog().tables().any(|table| table.is_distributed())
+        && (backend.database.catalog().tables().any(|table| table.is_distributed())
+            || backend
+                .state
+                .active_ref()
+                .is_some_and(|active| others_create_remote_tables(&backend.core, &active.txn, backend.database.oid)))
     {
         return Err(serialization_failure("schema change conflicts with the creation of the first distributed table"));
     }
