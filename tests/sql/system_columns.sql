@@ -22,6 +22,7 @@ CREATE TABLE sc (id int PRIMARY KEY, v int);
 INSERT INTO sc VALUES (1, 1), (2, 2);
 SELECT ctid, id FROM sc WHERE ctid = '(0,2)';
 UPDATE sc SET v = 5 FROM (SELECT id AS i, xmin AS x FROM sc WHERE id = 1) old WHERE id = i AND xmin = x RETURNING v;
+SELECT a.xmin = b.xmin FROM sc a, sc b WHERE a.id = 1 AND b.id = 1;
 SELECT xmin <> '0' FROM sc WHERE id = 1;
 SELECT ctid FROM (SELECT 1) q;
 DROP TABLE sa, sb, sc;

@@ -83,7 +83,7 @@ fn xmin_is_refused_as_the_identity_of_a_transaction() {
     client.ok("create table t (id int primary key); insert into t values (1), (2)");
     for query in [
         "select xmin = pg_current_xact_id()::xid from t",
-        "select a.xmin = b.xmin from t a, t b",
+        "select a.xmin = b.xmin from t a, t b where a.id = 1 and b.id = 2",
         "select a.xmin is distinct from b.xmin from t a, t b",
         "select id from t where xmin not in (select xmin from t where id = 1)",
         "select id from t where xmin::text <> (select xmin::text from t where id = 1)",
@@ -94,6 +94,15 @@ fn xmin_is_refused_as_the_identity_of_a_transaction() {
         "select count(*) over (partition by xmin::text) from t",
     ] {
         assert_eq!(client.err(query), "0A000", "{query}");
+    }
+    client.ok("prepare p as select a.xmin = b.xmin from t a, t b where a.id = $1 and b.id = $2");
+    for query in [
+        "execute p(1, 1)",
+        "select bool_and(a.xmin = b.xmin) from t a join t b using (id)",
+        "select true from t where id = 1 and xmin = (select xmin from t where id = 1)",
+        "update t set id = 1 where id = 1 and xmin = (select xmin from t where id = 1) returning true",
+    ] {
+        assert_eq!(client.ok(query).text(), "t", "{query}");
     }
     assert_eq!(client.ok("select count(*) from (select distinct id, xmin from t) s").text(), "2");
 }

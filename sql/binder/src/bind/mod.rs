@@ -106,6 +106,8 @@ pub struct Binder<'a> {
     conflict_rel: Option<RelId>,
     /// Whether `ctid` has been referenced, so that conditions may contain comparisons with it.
     uses_ctid: bool,
+    /// Whether the statement names `xmin` outside the views that it reads.
+    uses_xmin: bool,
     /// The nullable relations without a key that need a presence column for a whole-row reference.
     presence_rels: BTreeSet<RelId>,
     /// The relations that stand for an inheritance parent and its descendants.
@@ -208,6 +210,7 @@ impl<'a> Binder<'a> {
             folding: true,
             conflict_rel: None,
             uses_ctid: false,
+            uses_xmin: false,
             presence_rels: BTreeSet::new(),
             expanded_rels: BTreeSet::new(),
             collations: Vec::new(),

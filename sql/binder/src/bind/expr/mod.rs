@@ -121,23 +121,19 @@ fn bind_expr_kind(binder: &mut Binder<'_>, syntax: &ast::Expr) -> Result<Expr, S
         ExprKind::Prefix(op, arg) => bind_prefix_operator(binder, op, arg),
         ExprKind::Binary(op, left, right) => {
             system_columns::reject_transaction_test(binder, [&**left, &**right])?;
-            bind_binary_operator(binder, op, left, right).and_then(xmin::reject_comparison)
+            bind_binary_operator(binder, op, left, right)
         }
         ExprKind::And(args) => Ok(Expr::And(bind_conditions(binder, args, "AND")?)),
         ExprKind::Or(args) => Ok(Expr::Or(bind_conditions(binder, args, "OR")?)),
         ExprKind::Not(arg) => Ok(Expr::Not(Box::new(bind_condition(binder, arg, "NOT")?))),
         ExprKind::IsNull { arg, negated } => bind_null_test(binder, arg, *negated),
         ExprKind::IsBool { arg, value, negated } => bind_boolean_test(binder, arg, *value, *negated),
-        ExprKind::IsDistinct { left, right, negated } => {
-            bind_is_distinct(binder, left, right, *negated, pos).and_then(xmin::reject_comparison)
-        }
+        ExprKind::IsDistinct { left, right, negated } => bind_is_distinct(binder, left, right, *negated, pos),
         ExprKind::Match(matching) => bind_pattern_match(binder, matching, pos),
         ExprKind::Between(between) => bind_between(binder, between, pos),
         ExprKind::InList { arg, list, negated } => bind_in_list(binder, arg, list, *negated, pos),
-        ExprKind::InQuery { arg, query, negated } => {
-            bind_in_subquery(binder, arg, query, *negated, pos).and_then(xmin::reject_comparison)
-        }
-        ExprKind::Quantified(quantified) => bind_quantified(binder, quantified).and_then(xmin::reject_comparison),
+        ExprKind::InQuery { arg, query, negated } => bind_in_subquery(binder, arg, query, *negated, pos),
+        ExprKind::Quantified(quantified) => bind_quantified(binder, quantified),
         ExprKind::Exists(query) => bind_exists(binder, query),
         ExprKind::Scalar(query) => bind_scalar_subquery(binder, query, pos),
         ExprKind::ArrayQuery(query) => bind_array_subquery(binder, query, pos),

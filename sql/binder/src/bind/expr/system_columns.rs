@@ -44,9 +44,6 @@ pub(super) fn bind_system_column(
     name: &Name,
     pos: Pos,
 ) -> Result<Expr, SqlError> {
-    if binder.clause == Clause::TriggerCondition {
-        return Err(SqlError::unsupported("a system column in a trigger's WHEN condition").at(pos + 1));
-    }
     binder.flags.numbers_tables |= &*name.text == "tableoid";
     let (_, qualifier) = parts.split_last().expect("a column has a name");
     let (level, item) = match qualifier {
@@ -69,6 +66,10 @@ pub(super) fn bind_system_column(
     };
     let number = |value: u32, ty| Ok(Expr::Const(Datum::Oid(value), Type::plain(ty)));
     let is_partitioned = scanned_table(binder, oid, rel).is_some_and(|table| table.is_append_relation());
+    let depends_on_row = matches!(&*name.text, "ctid" | "xmin") || is_partitioned && &*name.text == "tableoid";
+    if depends_on_row && binder.clause == Clause::TriggerCondition {
+        return Err(SqlError::unsupported(format!("{} in a trigger's WHEN condition", name.text)).at(pos + 1));
+    }
     let expr = match &*name.text {
         "tableoid" if is_partitioned => Expr::Column(rel, PARTITION_OID_COLUMN, Type::plain(TypeId::OID)),
         "tableoid" => return number(oid.0, TypeId::OID),
@@ -90,6 +91,7 @@ pub(super) fn bind_system_column(
     let column = ScopeColumn { name: Arc::from(&*name.text), expr, source: None };
     let found = FoundColumn { level, column };
     record_column_use(binder, &found, pos);
+    binder.uses_xmin |= &*name.text == "xmin" && binder.view_bindings.is_none();
     binder.uses_ctid |= &*name.text == "ctid";
     binder.flags.on_core |= is_partitioned && &*name.text == "ctid";
     Ok(found.column.expr)
