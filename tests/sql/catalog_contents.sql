@@ -106,3 +106,4 @@ create index shapes on shape using gist (p, c, r);
 select n, pg_index_column_has_property('shapes', n, 'returnable'), pg_index_column_has_property('shapes', n, 'distance_orderable')
     from generate_series(1, 3) n order by 1;
 select oid::regoperator, oprcanmerge, oprcanhash from pg_operator where oid in (96, 97, 352, 900) order by 1;
+select proname, proleakproof from pg_proc where proname in ('int4eq', 'int4div', 'textlike') order by 1;

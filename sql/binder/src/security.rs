@@ -8,9 +8,8 @@
 //! subqueries.
 
 use cairn_sql_catalog::trigger::Event;
-use cairn_sql_types::comparison::Comparison;
 use cairn_sql_types::kernel::{Body, EvalContext, Function, Volatility};
-use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, operators};
+use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
 
 use crate::bind::all_of;
 use crate::tree::{BoundCheck, Expr, Query, RelId};
@@ -161,18 +160,6 @@ fn is_leakproof_node(node: &Expr, is_hidden: &dyn Fn(&RelId) -> bool) -> bool {
     }
 }
 
-/// Returns whether a built-in function has no error that depends on its arguments. These are the operators that indexes
-/// serve, other than pattern matches, and some functions that are commonly indexed.
 fn is_leakproof_function(function: &'static Function) -> bool {
-    let is_operator = |name| operators::by_name(name).iter().any(|operator| std::ptr::eq(operator.function, function));
-    let takes = |types: &[TypeId]| function.args.iter().all(|ty| types.contains(ty));
-    let is_widening =
-        function.result == TypeId::INT8 && function.name == "int8" && takes(&[TypeId::INT2, TypeId::INT4]);
-    !function.args.contains(&TypeId::RECORD) && (Comparison::of(function).is_some() || is_operator("<>"))
-        || takes(&[TypeId::JSONB, TypeId::ANYARRAY, TypeId::TEXT])
-            && ["@>", "<@", "&&", "?", "->", "->>"].into_iter().any(is_operator)
-        || takes(&[TypeId::TEXT]) && matches!(function.name, "lower" | "upper")
-        || matches!(function.name, "ts_match_vq" | "ts_match_qv")
-        || crate::sort_key::is_key_function(function)
-        || is_widening
+    cairn_sql_catalog::policy::is_leakproof(function) || crate::sort_key::is_key_function(function)
 }

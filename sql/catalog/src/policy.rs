@@ -5,6 +5,9 @@
 
 use std::sync::Arc;
 
+use cairn_sql_types::comparison::Comparison;
+use cairn_sql_types::kernel::Function;
+use cairn_sql_types::{TypeId, operators};
 use serde::{Deserialize, Serialize};
 
 use crate::acl::{Acls, ObjectAcl};
@@ -17,6 +20,22 @@ use crate::schema::{Oid, Table, ViewRead, ViewSource};
 use crate::shared::Shared;
 use crate::snapshot::Catalog;
 use crate::stored::StoredRead;
+
+/// Returns whether a built-in function has no error that depends on its arguments. These are the operators that indexes
+/// serve, other than pattern matches, and some functions that are commonly indexed.
+#[doc(hidden)]
+pub fn is_leakproof(function: &'static Function) -> bool {
+    let is_operator = |name| operators::by_name(name).iter().any(|operator| std::ptr::eq(operator.function, function));
+    let takes = |types: &[TypeId]| function.args.iter().all(|ty| types.contains(ty));
+    let is_widening =
+        function.result == TypeId::INT8 && function.name == "int8" && takes(&[TypeId::INT2, TypeId::INT4]);
+    !function.args.contains(&TypeId::RECORD) && (Comparison::of(function).is_some() || is_operator("<>"))
+        || takes(&[TypeId::JSONB, TypeId::ANYARRAY, TypeId::TEXT])
+            && ["@>", "<@", "&&", "?", "->", "->>"].into_iter().any(is_operator)
+        || takes(&[TypeId::TEXT]) && matches!(function.name, "lower" | "upper")
+        || matches!(function.name, "ts_match_vq" | "ts_match_qv")
+        || is_widening
+}
 
 /// The row-level security of one table.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

@@ -86,6 +86,7 @@ pub(super) fn functions(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
         let kind = if matches!(function.body, Body::Window) { "w" } else { "f" };
         procedure(function.oid, function.name, function.args, function.result, kind)
             .set("proisstrict", function.strict)
+            .set("proleakproof", crate::policy::is_leakproof(function))
             .set("provolatile", volatility)
             .set("proretset", matches!(function.body, Body::Set(..)))
             .set("prorows", if matches!(function.body, Body::Set(..)) { 1000 } else { 0 })
