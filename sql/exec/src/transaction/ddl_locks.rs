@@ -62,17 +62,29 @@ fn others_create_remote_tables(core: &Core, txn: &Txn, database: Oid) -> bool {
 /// Locks and stores the definitions of the tables with [additive](changes) changes, before a commit or a prepare.
 pub async fn store_additive_changes(backend: &mut Backend) -> Result<(), SqlError> {
     let private = backend.state.active_ref().and_then(|active| active.catalog.as_deref());
-    if private.is_some_and(changes::assumes_no_shards)
-        && backend.core.has_remote_tiers()
-        && (backend.database.catalog().tables().any(|table| table.is_distributed())
+    let (assumes_no_shards, tables) =
+        (private.is_some_and(changes::assumes_no_shards), private.map(changes::additive_tables));
+    if assumes_no_shards && backend.core.has_remote_tiers() {
+        let (core, database) = (backend.core.clone(), backend.database.oid);
+        // A table that is created after the check waits for this commit, and then sees its changes.
+        let lock = RemoteLock::ExtensionCommit.of(database);
+        while let Lock::Queued(ticket) =
+            backend.with_txn(|shard, txn| lock.request(shard, txn, LockMode::Update)).map_err(txn_error)?
+        {
+            wait_for_lock(backend, ticket, backend.statement_deadline()).await?;
+        }
+        if backend.database.catalog().tables().any(|table| table.is_distributed())
             || backend
                 .state
                 .active_ref()
-                .is_some_and(|active| others_create_remote_tables(&backend.core, &active.txn, backend.database.oid)))
-    {
-        return Err(serialization_failure("schema change conflicts with the creation of the first distributed table"));
+                .is_some_and(|active| others_create_remote_tables(&core, &active.txn, database))
+        {
+            return Err(serialization_failure(
+                "schema change conflicts with the creation of the first distributed table",
+            ));
+        }
     }
-    let Some(tables) = private.map(changes::additive_tables).filter(|own| !own.is_empty()) else { return Ok(()) };
+    let Some(tables) = tables.filter(|own| !own.is_empty()) else { return Ok(()) };
     for table in tables {
         let lock = ObjectLock::object(backend.database.oid, table);
         while let Lock::Queued(ticket) =
