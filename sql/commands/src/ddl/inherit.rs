@@ -186,10 +186,12 @@ fn inherit_primary_key(
 /// Attaches an equivalent index of the partition to the parent's, or else builds one.
 fn inherit_index(ddl: &mut DdlContext<'_>, partition: Oid, wanted: Index) -> Result<(), Stop> {
     let mut table = ddl.table(partition)?;
+    // CREATE INDEX adopts an invalid index too, but ATTACH PARTITION does not.
+    let is_new = ddl.before.relation_by_oid(wanted.oid).is_none();
     let is_free = |own: &&Arc<Index>| {
         table.parent_object(own.oid).is_none()
             && is_equivalent(own, &wanted)
-            && ddl.catalog().is_index_valid(&table, own.oid)
+            && (is_new || ddl.catalog().is_index_valid(&table, own.oid))
     };
     let own = match table.indexes.iter().find(is_free).map(|own| own.oid) {
         Some(own) => own,
