@@ -313,6 +313,8 @@ fn settings_fingerprint(backend: &Backend) -> u64 {
     let mut hasher = rustc_hash::FxHasher::default();
     (backend.database.oid, decoded.stamps.binding(), decoded.stamps.formats(), decoded.executor as u8)
         .hash(&mut hasher);
+    // The bodies of inlined routines are parsed under this setting.
+    decoded.plain_escapes.hash(&mut hasher);
     if decoded.search_path.iter().any(|name| name == "$user") {
         current_user(&backend.settings, &backend.activity).hash(&mut hasher);
     }

@@ -5,15 +5,14 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use crate::settings::table::definition;
 
-/// Settings that affect name resolution, the bodies of inlined routines or the result of DDL.
-const BINDING: [&str; 7] = [
+/// Settings that affect name resolution or the result of DDL.
+const BINDING: [&str; 6] = [
     "search_path",
     "role",
     "row_security",
     "session_authorization",
     "default_table_access_method",
     "check_function_bodies",
-    "standard_conforming_strings",
 ];
 
 /// Settings that affect how literals are parsed and how constants are converted to text.
