@@ -19,7 +19,7 @@ fn join(cluster: &mut Cluster, parameters: &[(&str, &str)]) {
 }
 
 /// Starts a cluster of one instance without tiers.
-fn alone() -> Cluster {
+pub(crate) fn alone() -> Cluster {
     let mut cluster = Cluster::default();
     let mut first = cluster.another(1);
     first.set_parameter("instance.peer", &format!("127.0.0.1:{}", cluster.peers[0]));
