@@ -61,6 +61,8 @@ pub mod object;
 pub mod partial_aggregate;
 pub mod partition;
 #[doc(hidden)]
+pub mod partition_pushdown;
+#[doc(hidden)]
 pub mod plan_tree;
 mod planned;
 pub mod plpgsql;

@@ -12,11 +12,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cairn_base::Timestamp;
+use cairn_txn::LockMode;
 
 use crate::edit::Edit;
 use crate::error::CatalogError;
 use crate::object_locks::WrittenRow;
-use crate::schema::{Index, Oid, Relation, Table};
+use crate::schema::{Index, Oid, Relation, Table, View};
 use crate::shared_map::SharedMap;
 use crate::snapshot::Catalog;
 use crate::spaces::{Kind, object_key, parse_object_key, table_lock_key};
@@ -61,6 +62,10 @@ pub(crate) struct Uncommitted {
     pub(crate) attached: Vec<Oid>,
     /// See [`assumes_no_shards`].
     pub(crate) assumes_no_shards: bool,
+    /// Whether it has renamed a schema beside other DDL.
+    renames_schema: bool,
+    /// [`ChangeTimes::last_schema_rename`] at its first change.
+    known_schema_rename: Timestamp,
     pub(crate) edit: CurrentEdit,
 }
 
@@ -82,7 +87,8 @@ impl Uncommitted {
     /// Returns the changes of a catalog, which becomes private if it was not.
     pub(crate) fn of(catalog: &mut Catalog) -> &mut Self {
         let base = catalog.version & ((1 << VERSIONS_BITS) - 1);
-        catalog.uncommitted.get_or_insert_with(|| Box::new(Self { base, ..Self::default() }))
+        let known_schema_rename = catalog.change_times.last_schema_rename;
+        catalog.uncommitted.get_or_insert_with(|| Box::new(Self { base, known_schema_rename, ..Self::default() }))
     }
 
     pub(crate) fn record(&mut self, key: &[u8], written: WrittenRow) {
@@ -97,6 +103,7 @@ impl Uncommitted {
             _ => false,
         };
         self.assumes_no_shards |= self.edit.spares_ancestors && is_beside_dependents;
+        self.renames_schema |= kind == Kind::Schema && self.edit.compatible.contains(&oid);
         self.edit.written.push(written);
     }
 }
@@ -105,6 +112,7 @@ impl Uncommitted {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ChangeTimes {
     last_compatible: Timestamp,
+    last_schema_rename: Timestamp,
     /// For each changed table, its last change that was not compatible.
     last_exclusive: SharedMap<Oid, Timestamp>,
     /// The last partitions of [`Uncommitted::attached`], the newest first.
@@ -132,6 +140,9 @@ pub fn clear(catalog: &mut Catalog) {
 /// Records that the changes commit at `at`.
 pub(crate) fn stamp(catalog: &mut Catalog, at: Timestamp) {
     let Some(own) = catalog.uncommitted.take() else { return };
+    if own.renames_schema {
+        catalog.change_times.last_schema_rename = at;
+    }
     for partition in &own.attached {
         let attached = Arc::make_mut(&mut catalog.change_times.attached);
         attached.insert(0, (at, *partition));
@@ -185,6 +196,31 @@ pub fn assumes_no_shards(private: &Catalog) -> bool {
     private.uncommitted.as_ref().is_some_and(|own| own.assumes_no_shards)
 }
 
+/// Returns the mode in which a commit needs [`crate::object_locks::ObjectLock::view_texts`].
+pub fn view_texts_lock_mode(private: &Catalog) -> Option<LockMode> {
+    let own = private.uncommitted.as_ref()?;
+    let has_views = || own.rows.values().any(|(id, _)| id.kind == Kind::View);
+    if own.renames_schema { Some(LockMode::Update) } else { has_views().then_some(LockMode::Share) }
+}
+
+/// Returns the views whose text may have an outdated schema name, because they were written beside the rename.
+pub fn views_beside_renames(merged: &Catalog) -> Vec<Arc<View>> {
+    let Some(own) = &merged.uncommitted else { return Vec::new() };
+    let has_missed_rename = own.known_schema_rename != merged.change_times.last_schema_rename;
+    if !(has_missed_rename || own.renames_schema) {
+        return Vec::new();
+    }
+    let written =
+        |kind: Kind| BTreeSet::from_iter(own.rows.values().filter(|(id, _)| id.kind == kind).map(|(id, _)| id.oid));
+    let (views, schemas) = (written(Kind::View), written(Kind::Schema));
+    let is_renamed = |oid: Oid| merged.relation_by_oid(oid).is_some_and(|read| schemas.contains(&read.identity().0));
+    let is_affected = |view: &&Arc<View>| {
+        has_missed_rename && views.contains(&view.oid)
+            || view.source.as_ref().is_some_and(|source| source.reads.iter().any(|read| is_renamed(read.oid)))
+    };
+    merged.stored_queries().filter(|view| merged.view(view.oid).is_some()).filter(is_affected).cloned().collect()
+}
+
 /// Returns a catalog in which scans skip the partitions that were attached after a snapshot, if there are any.
 pub fn without_later_partitions(catalog: &Catalog, snapshot: Timestamp) -> Option<Catalog> {
     let later = catalog.change_times.attached.iter().take_while(|(at, _)| *at > snapshot);
@@ -227,6 +263,8 @@ pub fn merge(private: &Catalog, committed: &Catalog) -> Catalog {
     let Some(own) = &private.uncommitted else { return merged };
     Uncommitted::of(&mut merged).rows = own.rows.clone();
     Uncommitted::of(&mut merged).attached.clone_from(&own.attached);
+    Uncommitted::of(&mut merged).renames_schema = own.renames_schema;
+    Uncommitted::of(&mut merged).known_schema_rename = own.known_schema_rename;
     Uncommitted::of(&mut merged).assumes_no_shards = own.assumes_no_shards;
     merged.renew_version();
     let replaced = own.rows.values().filter(|(_, impact)| *impact != Impact::Additive);

@@ -40,9 +40,9 @@ fn has_stored_query(catalog: &Catalog, RowId { kind, oid, class }: RowId) -> boo
     }
 }
 
-/// Returns the schemas whose renaming must rewrite a row.
+/// Returns the schemas whose renaming must rewrite a row. The text of a view can instead be updated at commit.
 pub(crate) fn named_schemas(catalog: &Catalog, id: RowId, references: &BTreeSet<Oid>) -> BTreeSet<Oid> {
-    if !has_stored_query(catalog, id) {
+    if !has_stored_query(catalog, id) || catalog.view(id.oid).is_some_and(|view| view.source.is_some()) {
         return BTreeSet::new();
     }
     let named = references.iter().filter(|oid| id.kind == Kind::Acl || **oid != id.oid);

@@ -8,7 +8,7 @@
 //! | a table with a [compatible](crate::changes) change; an object whose change ignores its dependents | `NoKeyUpdate` | other changes |
 //! | a table with an additive change | `KeyShare`; `NoKeyUpdate` at commit | a lost index |
 //! | each object and role that the row refers to | `KeyShare` | the changes that take `Update` |
-//! | the routines of a new index; the schemas that stored SQL names | `Share` | any change |
+//! | the routines of a new index; the schemas that stored SQL other than a view names | `Share` | any change |
 //! | each new name | `Update` | a second object of that name |
 
 use std::collections::BTreeSet;
@@ -56,6 +56,16 @@ impl ObjectLock {
     /// The lock of the names of all casts, operators, event triggers and text search objects.
     pub fn object_names(database: Oid) -> Self {
         Self::new(Kind::Object as u8, database, Oid(0), "")
+    }
+
+    /// The lock of the names of a table's indexes. Renaming one takes it instead of the table's lock.
+    pub fn index_names(database: Oid, table: Oid) -> Self {
+        Self::new(b'i', database, table, "")
+    }
+
+    /// The lock that orders the commits of views and those of schema renames.
+    pub fn view_texts(database: Oid) -> Self {
+        Self::new(b'v', database, Oid(0), "")
     }
 
     /// The lock of an object's definition.

@@ -17,6 +17,7 @@ use cairn_sql_exec::client::{Client, Severity};
 use cairn_sql_exec::core::activity;
 use cairn_sql_exec::core::reader;
 use cairn_sql_exec::core::slots::sources;
+use cairn_sql_exec::execute::empty_write;
 use cairn_sql_exec::execute::statements::{self, Completed, ResultOptions, is_plain_read};
 use cairn_sql_exec::execute::{modify, select, stages};
 use cairn_sql_exec::failure::Failure;
@@ -151,6 +152,13 @@ async fn run_data_statement(
     backend.ensure_transaction(is_autocommit_read.then_some(Access::ReadOnly))?;
     backend.begin_statement()?;
     let deadline = backend.statement_deadline();
+    if empty_write::is_blocked(backend, &prepared)
+        && !prepared.statement().map_or(Ok(false), |own| current_of::check_current_row(backend, own))?
+        && let Some(completed) = Box::pin(empty_write::try_complete(backend, &prepared, params, deadline)).await?
+    {
+        options.describe_to(&prepared, client);
+        return Ok(completed);
+    }
     let mut prepared = match is_autocommit_read {
         true => {
             if in_doubt::has_in_doubt_transactions(backend)

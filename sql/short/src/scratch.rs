@@ -25,9 +25,12 @@ pub struct Scratch {
     /// Whether statements lock the local partitions and referenced tables that they reach.
     #[doc(hidden)]
     pub locks_on_access: bool,
-    /// The partitions that a read without table locks has reached. It needs their locks if it takes the others.
+    /// The partitions and indexes that a read without table locks has reached. It needs their locks if it takes the others.
     #[doc(hidden)]
     pub unlocked_partitions: std::collections::BTreeSet<Oid>,
+    /// The positions of the locks that the statement has added for referencing tables.
+    #[doc(hidden)]
+    pub referencing_locks: std::ops::Range<usize>,
     /// Present while a cursor's query runs.
     pub(crate) cursor: Option<ReturnedRows>,
     /// Receives the counts of scans and written rows.
@@ -66,6 +69,7 @@ impl Scratch {
             delegated_keys: None,
             locks_on_access: false,
             unlocked_partitions: Default::default(),
+            referencing_locks: 0..0,
             cursor: None,
             statistics,
         }

@@ -53,6 +53,7 @@ fn check_results_after_waits([a, b, observer]: &mut [Client; 3]) {
         ("alter table q rename id to key", "insert into to_q values (1)", "ok"),
         ("create table m2 partition of m for values from (30) to (40)", "insert into p values (31, 0)", "ok"),
         ("truncate m1", "select total()", "ok"),
+        ("lock child", "delete from parent where id = 1", "23503"),
         ("drop table m2", "insert into p values (32, 0)", "23514"),
     ] {
         assert_eq!(outcome_after([a, b, observer], first, second), outcome, "{second}");
@@ -133,7 +134,7 @@ fn an_older_snapshot_gets_its_own_rows_or_fails() {
         a.ok(&format!(
             "begin isolation level repeatable read; set cairn.executor = {executor}; select from p where id = 11"
         ));
-        b.ok("reindex table p1");
+        b.ok("truncate p1");
         assert_eq!(a.ok("select n from p where id = 11").value(), "11");
         assert_eq!(a.err("select id from p where n = 1"), "40001");
     }
@@ -150,8 +151,14 @@ fn concurrent_changes_leave_a_whole_catalog() {
         alter function f rename to f2; alter schema s rename to s2");
     b.ok(ATTACH);
     a.ok("commit");
+    a.ok("begin; create view v as table s2.t");
+    b.ok("alter schema s2 rename to renamed");
+    a.ok("commit");
+    assert!(a.ok("select pg_get_viewdef('v')").value().contains("renamed.t"));
+    a.ok("begin; alter schema renamed rename to s3");
+    b.ok("create view late as table renamed.t");
+    a.ok("commit");
     for (first, second, outcome) in [
-        ("create view v as table s2.t", "alter schema s2 rename to s3", "ok"),
         ("alter publication pub add table t", "alter publication pub add table child", "ok"),
         ("create publication new", "create publication new", "42710"),
         ("create index i on t using gin (word gin_trgm_ops)", "drop extension pg_trgm", "2BP01"),
@@ -167,11 +174,38 @@ fn concurrent_changes_leave_a_whole_catalog() {
     let check = |mut client: Client| {
         client.ok("begin; insert into s3.new (word) values ('a')");
         let query = "select concat_ws(' ', (select string_agg(concat(e, n), ',' order by n) from s3.new where word = 'a'),
-            (select w from w), (select sum(n) from p), (select count(*) from pg_publication_rel), pg_get_viewdef('v') ~ 's3')";
+            (select w from w), (select sum(n) from p), (select count(*) from pg_publication_rel), pg_get_viewdef('v') || pg_get_viewdef('late') ~ 's3.*s3')";
         assert_eq!(client.ok(query).value(), "z1,z2 (2,z) 73 3 t");
     };
     check(server.connect());
     server.kill();
     server.restart().expect("the directory opens");
     check(server.connect());
+}
+
+#[test]
+fn a_dump_keeps_its_snapshot_beside_reindex() {
+    let server = Server::start(&[]);
+    let [mut a, mut b, mut observer] = sessions(&|| server.connect());
+    b.ok("insert into t values (1, 'old'); create unique index on t (word); create table r (word text references t (word))");
+    a.ok("begin isolation level repeatable read read only; select from heap; lock t in access share mode");
+    b.ok("update t set word = 'new'; reindex table t");
+    a.ok("copy t to stdout");
+    assert_eq!(a.ok("select word from t where n = 1").value(), "old");
+    a.ok("commit");
+    for (first, second) in [
+        ("reindex table t", "insert into r values ('new')"),
+        ("insert into r values ('new')", "reindex table t"),
+        ("reindex table t", "check table t"),
+    ] {
+        assert_eq!(outcome_after([&mut a, &mut b, &mut observer], first, second), "ok", "{second}");
+    }
+    for (first, then) in [("table t", "update t set n = 2"), ("update t set n = 3", "table t")] {
+        a.ok(&format!("begin; {first}"));
+        b.ask("reindex table t");
+        observer.until_blocked(b.key);
+        a.ok(&format!("{then}; commit"));
+        assert_eq!(b.outcome(), "ok", "{first}");
+    }
+    assert_eq!(a.ok("check table t").text(), "");
 }

@@ -15,6 +15,7 @@ use cairn_txn::{Conflict, EngineError, Isolation, Lock, Shard, TableLockMode, Ta
 
 use super::{KeyName, Restriction};
 use crate::changes::{compatible_table, has_exclusive_change, is_visible};
+use crate::index_locks::IndexLock;
 use crate::schema::{Oid, Table};
 use crate::snapshot::Catalog;
 use crate::spaces::{COUNTERS, table_lock_key};
@@ -40,9 +41,13 @@ pub fn lock(
     let at = txn.snapshot();
     let keeps_snapshot = compatible_table(catalog, table.oid, at).is_some()
         && (mode != TableLockMode::RowExclusive || table.indexes.iter().all(|index| is_visible(index, at)));
-    match keeps_snapshot {
+    let lock = match keeps_snapshot {
         true => tag(catalog, table.oid).lock_at_snapshot(shard, txn, mode, Wait::Wait),
         false => tag(catalog, table.oid).lock(shard, txn, mode, Wait::Wait),
+    }?;
+    match IndexLock::of(table) {
+        Some(indexes) if lock == Lock::Granted => indexes.request(shard, txn, catalog.home.objects),
+        _ => Ok(lock),
     }
 }
 

@@ -7,6 +7,7 @@ use cairn_sql_binder::ddl::{AlterTable, CollationDdl, Ddl, NewForeignKey};
 use cairn_sql_binder::partition::PartitionAction;
 use cairn_sql_binder::tree::Expr;
 use cairn_sql_catalog::comment::class;
+use cairn_sql_catalog::index_locks::IndexLock;
 use cairn_sql_catalog::object_locks::ObjectLock;
 use cairn_sql_catalog::remote_ddl::depends_on_role;
 use cairn_sql_catalog::schema::{Relation, Table, TableKey};
@@ -62,8 +63,11 @@ impl LockPlan {
         let mut named = changed_tables(catalog, ddl);
         let is_plain = !named.iter().any(|table| table.is_temporary() || has_remote_role_check(table));
         let is_concurrent = is_plain && is_concurrent(ddl, &prepared.text);
+        let has_index_locks = is_narrow && is_plain && !named.iter().any(|table| table.is_distributed());
+        let rebuilds_indexes = has_index_locks && !is_concurrent && matches!(ddl, Ddl::Reindex { .. });
         let mode = match table_mode(catalog, ddl, is_concurrent) {
             _ if !is_plain => AccessExclusive,
+            _ if rebuilds_indexes => Share,
             AccessExclusive if is_narrow && narrow_locks::admits_readers(ddl) => Share,
             mode => mode,
         };
@@ -132,13 +136,19 @@ impl LockPlan {
         for used in prepared.tables().iter().filter(|used| !changed.contains(&used.table)) {
             tables.push((used.table, if used.write { RowExclusive } else { AccessShare }));
         }
-        let tables = tables.into_iter().map(|(table, mode)| Request::Table(table, mode));
+        let renames_index = has_index_locks && mode == ShareUpdateExclusive && matches!(ddl, Ddl::Rename { .. });
+        let names = index_name_locks(catalog, &tables, renames_index);
+        if renames_index {
+            tables.clear();
+        }
+        let indexes = index_locks(catalog, &tables, rebuilds_indexes);
+        let tables = indexes.into_iter().chain(tables).map(|(table, mode)| Request::Table(table, mode));
         let replaced = Vec::from_iter(compatible.iter().copied().filter(|table| !additive.contains(table)));
         let is_alone = match is_narrow {
             true => publishes_ddl(catalog) || narrow_locks::locks_database(catalog, ddl),
             false => locks_database(catalog, ddl, has_shards),
         };
-        let objects = object_locks(catalog, ddl, &replaced, is_alone).into_iter();
+        let objects = object_locks(catalog, ddl, &replaced, is_alone).into_iter().chain(names);
         let requests = tables.chain(objects.map(|(lock, mode)| Request::Object(lock, mode))).collect();
         Self { requests, compatible, additive, deferred, is_concurrent, is_narrow }
     }
@@ -150,6 +160,26 @@ impl LockPlan {
         };
         self.requests.iter().filter_map(of_table).collect()
     }
+}
+
+/// Returns the [index locks](cairn_sql_catalog::index_locks) that precede these table locks. A REINDEX that waits for
+/// a reader thus does not block that reader's writes.
+fn index_locks(catalog: &Catalog, tables: &[(Oid, TableLockMode)], rebuilds: bool) -> Vec<(Oid, TableLockMode)> {
+    let in_mode = |wanted: TableLockMode| {
+        tables.iter().filter(move |(_, mode)| *mode == wanted).filter_map(|(oid, _)| catalog.table(*oid))
+    };
+    match rebuilds {
+        true => in_mode(Share).flat_map(|table| &table.indexes).map(|index| (index.oid, AccessExclusive)).collect(),
+        // VALIDATE CONSTRAINT reads the referenced key.
+        false => in_mode(RowShare).filter_map(|table| Some((IndexLock::of(table)?.index, AccessShare))).collect(),
+    }
+}
+
+/// Returns the locks by which other DDL waits for the renaming of an index before it blocks the table.
+fn index_name_locks(catalog: &Catalog, tables: &[(Oid, TableLockMode)], renames: bool) -> Vec<(ObjectLock, LockMode)> {
+    let mode = if renames { LockMode::Update } else { LockMode::Share };
+    let changed = tables.iter().filter(|(_, own)| !own.is_weak());
+    changed.map(|(table, _)| (ObjectLock::index_names(catalog.home.database, *table), mode)).collect()
 }
 
 /// Returns the parent and the new partition of an ATTACH PARTITION that can check the rows while the parent is in use.

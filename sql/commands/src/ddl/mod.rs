@@ -331,7 +331,7 @@ async fn try_local_ddl(
             return Ok(Completed::Tag("ALTER TABLE".to_owned().into()));
         }
         Ddl::Reindex { tables, .. } => {
-            Box::pin(reindex::run_reindex(backend, tables, temporary, deadline, client)).await?;
+            Box::pin(reindex::run_reindex(backend, tables, locked, deadline, client)).await?;
             return Ok(Completed::tag("REINDEX"));
         }
         Ddl::Refresh { table, query } => {

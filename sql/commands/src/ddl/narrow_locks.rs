@@ -120,7 +120,7 @@ pub(super) fn related_locks(catalog: &Catalog, ddl: &Ddl, changed: &[Oid]) -> Ve
 }
 
 /// Returns the object of a change that neither checks nor rewrites its dependents, so that it need not see the
-/// uncommitted ones. The exceptions lock the object in mode `Share`: an index its routines, and a view its schemas.
+/// uncommitted ones. The exceptions lock the object in mode `Share`: an index its routines, and a policy its schemas.
 pub(super) fn independent_object(catalog: &Catalog, ddl: &Ddl) -> Option<Oid> {
     match ddl {
         Ddl::Routine(RoutineDdl::Put { routine, .. }) => Some(routine.oid()),

@@ -12,14 +12,15 @@ use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::transaction::deferred;
 use cairn_sql_short::ddl::Task;
 use cairn_sql_types::{SqlError, SqlState};
+use cairn_txn::Timestamp;
 
-use crate::ddl::{DdlContext, DdlResult, apply, stop_from_catalog_error};
+use crate::ddl::{DdlContext, DdlResult, LockedDdl, apply, stop_from_catalog_error};
 
 /// Rebuilds the indexes. The transaction must hold the table locks.
 pub(crate) async fn run_reindex(
     backend: &mut Backend,
     tables: &[Indexes],
-    temporary: bool,
+    locked: &LockedDdl,
     deadline: Option<Instant>,
     client: &mut impl Client,
 ) -> Result<(), Failure> {
@@ -35,7 +36,8 @@ pub(crate) async fn run_reindex(
             }
         }
     }
-    apply::change_catalog(backend, deadline, client, temporary, &changes).await.map(drop)
+    let binding = locked.binding.as_ref().filter(|own| own.plan.is_narrow && !own.plan.is_concurrent);
+    apply::change_bound_catalog(backend, deadline, client, locked.temporary, binding, &changes).await.map(drop)
 }
 
 impl DdlContext<'_> {
@@ -43,13 +45,20 @@ impl DdlContext<'_> {
         let table = self.table(indexes.table.oid)?;
         let options = engine_options(&table.engine, &table.options);
         let mut changed = (*table).clone();
+        // Older snapshots can then still read the table, without these indexes.
+        let is_compatible = self.edit.is_compatible(table.oid) && !(self.is_participant || table.is_distributed());
         for index in changed.indexes.iter_mut().filter(|index| indexes.has(index)) {
             self.edit.drop_space(index.space).map_err(stop_from_catalog_error)?;
             let index = Arc::make_mut(index);
             index.space = self.edit.new_space(table.space.engine(), &options).map_err(stop_from_catalog_error)?;
             self.choose_index_format(index, &table);
+            if is_compatible {
+                index.created_at = Timestamp::MAX;
+            }
         }
-        self.edit.mark_rewritten(&mut changed);
+        if !is_compatible {
+            self.edit.mark_rewritten(&mut changed);
+        }
         let table = self.edit.put_table(changed).map_err(stop_from_catalog_error)?;
         for index in table.indexes.iter().filter(|index| indexes.has(index) && index.has_entries()) {
             self.tasks.push(Task::FillIndex { table: table.clone(), index: index.clone() });

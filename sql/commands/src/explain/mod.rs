@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
+use cairn_sql_binder::partition_pushdown::with_pushed_conditions;
 use cairn_sql_binder::plan_tree::{Measurement, PlanNode, PlanTree, Property};
 use cairn_sql_binder::remote::explained_text;
 use cairn_sql_binder::tree::{OutputColumn, Statement};
@@ -183,7 +184,7 @@ async fn analytics_plan(
 ) -> Result<Plan, Failure> {
     let query = prepared.query().ok_or_else(|| SqlError::internal("no query to explain"))?;
     let core = backend.core.clone();
-    let planning = core.analytics.prepare(Arc::new(query.clone()), prepared.params().to_vec());
+    let planning = core.analytics.prepare(Arc::new(with_pushed_conditions(query)), prepared.params().to_vec());
     match backend.interruptible(deadline, planning).await? {
         Ok(planned) => Ok(Plan::Analytics(Box::new(planned.tree()))),
         Err(refusal) => Ok(Plan::Short(select::fallback_plan(backend, prepared, refusal)?)),

@@ -2,6 +2,8 @@
 
 pub mod bulk_load;
 pub mod driver;
+#[doc(hidden)]
+pub mod empty_write;
 pub mod interrupts;
 pub mod locality;
 pub mod modify;

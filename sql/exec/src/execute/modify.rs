@@ -21,6 +21,7 @@ use crate::client::Client;
 use crate::command_name::command_name;
 use crate::core::Core;
 use crate::execute::driver::Run;
+use crate::execute::empty_write::release_referencing_tables;
 use crate::execute::remote_routines::TableWatch;
 use crate::execute::sinks::ClientOutput;
 use crate::execute::stages::{self, statement_fragment};
@@ -69,6 +70,9 @@ pub async fn run_write(
             None => (plan, can_escalate) = (prepare::write_plan(backend, &prepared, true)?, false),
         }
     };
+    if done.rows == 0 {
+        release_referencing_tables(backend, &prepared);
+    }
     backend.flush_if_full(deadline, client).await?;
     if !output.pending.rows.is_empty() {
         return Ok(Completed::Suspended(output.pending));

@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use cairn_base::LogIndex;
 use cairn_sql_analytics::{Analytics, Input, PreparedQuery, Rows};
+use cairn_sql_binder::partition_pushdown::with_pushed_conditions;
 use cairn_sql_binder::tree::{OutputColumn, Query, Statement};
 use cairn_sql_catalog::changes::without_later_partitions;
 use cairn_sql_short::{RowSink, RowView};
@@ -172,7 +173,8 @@ pub(crate) async fn collect_external(
     let planned = match cached {
         Some((_, planned)) => planned,
         None => {
-            let planning = backend.core.analytics.prepare(query.clone(), prepared.params().to_vec());
+            let planning =
+                backend.core.analytics.prepare(Arc::new(with_pushed_conditions(query)), prepared.params().to_vec());
             let planned = backend.interruptible(deadline, planning).await??;
             prepared.external.borrow_mut().push((query.clone(), planned.clone()));
             planned
@@ -211,8 +213,11 @@ pub async fn start_query(
         Some(planned) => planned,
         None => {
             let quota = backend.memory_quota().if_limited();
-            let planning =
-                core.analytics.prepare_with_quota(Arc::new(query.clone()), prepared.params().to_vec(), quota);
+            let planning = core.analytics.prepare_with_quota(
+                Arc::new(with_pushed_conditions(query)),
+                prepared.params().to_vec(),
+                quota,
+            );
             match backend.interruptible(deadline, planning).await? {
                 Ok(planned) => prepared.analytics.borrow_mut().insert(planned).clone(),
                 Err(refusal) => {

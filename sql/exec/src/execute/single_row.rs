@@ -11,6 +11,7 @@ use crate::backend::Backend;
 use crate::client::NullClient;
 use crate::command_name::command_name;
 use crate::execute::driver::Run;
+use crate::execute::empty_write::release_referencing_tables;
 use crate::execute::modify::{self, InputRows};
 use crate::execute::statements::{self, Completed};
 use crate::execute::typed_rows::Rows;
@@ -59,7 +60,7 @@ impl<'a> SingleRowRun<'a> {
         (is_local && is_usual && !needs_session).then_some(Self { backend, prepared, plan })
     }
 
-    /// Runs the statement. Returns `None` without any effect after a wait for DDL, or if a trigger must fire. The
+    /// Runs the statement. Returns `None` without any effect if a table is locked, or if a trigger must fire. The
     /// caller then takes the general path.
     #[inline]
     pub async fn run(self, params: &[Datum]) -> Result<Option<Rows>, Failure> {
@@ -69,7 +70,7 @@ impl<'a> SingleRowRun<'a> {
         in_doubt::check_snapshot_covers_resolved_commits(backend, prepared)?;
         let deadline = backend.statement_deadline();
         if let Some(ticket) = locks::try_lock_statement_tables(backend, prepared)? {
-            Box::pin(locks::wait_for_lock(backend, ticket, deadline)).await?;
+            backend.core.with_shard(|shard| shard.cancel_wait(ticket));
             backend.restart_statement()?;
             statements::leave_snapshot_open(backend);
             return Ok(None);
@@ -97,6 +98,9 @@ impl<'a> SingleRowRun<'a> {
             count => count,
         };
         let count = count.map_err(|failure| redact(backend, Some(prepared), failure))?;
+        if count == 0 && is_write {
+            release_referencing_tables(backend, prepared);
+        }
         if statements::needs_end_statement(backend) {
             Box::pin(backend.end_statement(deadline, &mut NullClient)).await?;
         }

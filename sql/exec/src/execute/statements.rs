@@ -123,6 +123,7 @@ impl Backend {
         if !self.statement.scratch.unlocked_partitions.is_empty() {
             self.statement.scratch.unlocked_partitions.clear();
         }
+        self.statement.scratch.referencing_locks = 0..0;
         self.statement.scratch.view = self.statement.frame.inherited_view;
         self.offloaded.clear();
         self.connection.proof.fresh = false;

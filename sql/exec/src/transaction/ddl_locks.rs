@@ -1,10 +1,13 @@
 //! The parts of DDL locking that involve other coordinators and the commit.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Instant;
 
+use cairn_sql_binder::view_text;
+use cairn_sql_catalog::CatalogError;
 use cairn_sql_catalog::object_locks::ObjectLock;
-use cairn_sql_catalog::remote_ddl::copies::RemoteLock;
+use cairn_sql_catalog::schema::View;
 use cairn_sql_catalog::{Edit, Oid, changes};
 use cairn_sql_types::SqlError;
 use cairn_txn::{Lock, LockMode, TableLockMode, Txn};
@@ -60,6 +63,7 @@ fn others_create_remote_tables(core: &Core, txn: &Txn, database: Oid) -> bool {
 }
 
 /// Locks and stores the definitions of the tables with [additive](changes) changes, before a commit or a prepare.
+/// Also updates the texts of views.
 pub async fn store_additive_changes(backend: &mut Backend) -> Result<(), SqlError> {
     let private = backend.state.active_ref().and_then(|active| active.catalog.as_deref());
     let (assumes_no_shards, tables) =
@@ -84,7 +88,9 @@ pub async fn store_additive_changes(backend: &mut Backend) -> Result<(), SqlErro
             ));
         }
     }
-    let Some(tables) = tables.filter(|own| !own.is_empty()) else { return Ok(()) };
+    let (tables, view_mode) =
+        (private.map(changes::additive_tables).unwrap_or_default(), private.and_then(changes::view_texts_lock_mode));
+    let has_additive_changes = !tables.is_empty();
     for table in tables {
         let lock = ObjectLock::object(backend.database.oid, table);
         while let Lock::Queued(ticket) =
@@ -93,6 +99,50 @@ pub async fn store_additive_changes(backend: &mut Backend) -> Result<(), SqlErro
             wait_for_lock(backend, ticket, backend.statement_deadline()).await?;
         }
     }
+    if let Some(mode) = view_mode {
+        update_view_texts(backend, mode).await?;
+    }
+    if !has_additive_changes {
+        return Ok(());
+    }
     let merged = backend.catalog();
     backend.with_txn(|shard, txn| changes::store_additive_tables(Edit::new(shard, txn, &merged))).map_err(catalog_error)
+}
+
+/// Gives views the current names of their schemas. Of a view and a concurrent rename, the later commit does this.
+async fn update_view_texts(backend: &mut Backend, mode: LockMode) -> Result<(), SqlError> {
+    let (lock, deadline) = (ObjectLock::view_texts(backend.database.oid), backend.statement_deadline());
+    while let Lock::Queued(ticket) = backend.with_txn(|shard, txn| lock.request(shard, txn, mode)).map_err(txn_error)? {
+        wait_for_lock(backend, ticket, deadline).await?;
+    }
+    let Some(private) = backend.state.active_ref().and_then(|active| active.catalog.clone()) else { return Ok(()) };
+    let (merged, mut outdated) = (backend.database.merge(private), Vec::new());
+    for view in changes::views_beside_renames(&merged) {
+        let Some(source) = &view.source else { continue };
+        let query = view_text(source, &Vec::from_iter(view.columns.iter().map(|(name, _)| name.clone())), &merged)?;
+        if *query != *view.query {
+            outdated.push(View { query: query.into(), ..View::clone(&view) });
+        }
+    }
+    if outdated.is_empty() {
+        return Ok(());
+    }
+    backend.begin_statement()?;
+    let updated = backend.with_txn(|shard, txn| {
+        let mut edit = Edit::new(shard, txn, &merged);
+        outdated.into_iter().try_for_each(|view| edit.put_view(view).map(drop))?;
+        Ok(edit.into_catalog())
+    });
+    match updated {
+        Ok(catalog) => {
+            backend.state.active().expect("a transaction is running").catalog = Some(Arc::new(catalog));
+            Ok(())
+        }
+        // A wait would deadlock, because the transaction that is changing the view needs the lock to commit.
+        Err(CatalogError::Queued(ticket)) => {
+            backend.core.with_shard(|shard| shard.cancel_wait(ticket));
+            Err(serialization_failure("schema rename conflicts with a concurrent change of a view"))
+        }
+        Err(error) => Err(catalog_error(error)),
+    }
 }

@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
+use cairn_sql_catalog::index_locks::IndexLock;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::spaces::table_lock_key;
 use cairn_sql_catalog::{Oid, edit};
@@ -25,6 +26,7 @@ use crate::plan::prepared::Prepared;
 use crate::plan::{prepare, revalidate};
 use crate::time_travel;
 use crate::transaction::old_snapshot::OldSnapshot;
+use crate::transaction::partition_locks::locks_on_access;
 use crate::transaction::{in_doubt, on_reader, table_locks};
 
 /// The order in which online table moves lock tables. An order opposite to the application's would deadlock on every
@@ -135,12 +137,13 @@ pub fn try_lock_statement_tables(backend: &mut Backend, prepared: &Prepared) -> 
     if backend.core.is_coordinator() {
         return table_locks::lock_statement(backend, prepared).map(|()| None);
     }
+    let [own_indexes, key_indexes] = prepared.index_locks(|| backend.catalog());
     if backend.repeats_failures() {
-        return on_reader::lock_tables(&backend.core, &backend.connection, prepared).map(|()| None);
+        return on_reader::lock_tables(&backend.core, &backend.connection, prepared, own_indexes).map(|()| None);
     }
     fence::check(backend, prepared)?;
     let (core, objects) = (backend.core.clone(), backend.database.catalog_spaces.objects);
-    let key_tables = prepared.foreign_key_tables(|| backend.catalog()).iter().copied();
+    let key_tables = prepared.foreign_key_tables(|| backend.catalog());
     let (placement, old) = (backend.snapshot_placement(), OldSnapshot::of(backend));
     // A follower's locks never wait. They only detect the changes that are newer than the snapshot.
     let mut partitions = Vec::new();
@@ -153,21 +156,43 @@ pub fn try_lock_statement_tables(backend: &mut Backend, prepared: &Prepared) -> 
         }
     }
     let active = backend.state.active().expect("a transaction was begun");
-    core.with_shard(|shard| {
-        for (table, mode) in prepared.table_locks().chain(key_tables).chain(partitions) {
+    let lock_all = |shard: &mut Shard,
+                    txn: &mut Txn,
+                    tables: &mut dyn Iterator<Item = (Oid, TableLockMode)>,
+                    indexes: &[IndexLock]|
+     -> Result<Option<Ticket>, SqlError> {
+        for (table, mode) in tables {
             let tag = table_tag(objects, table);
             let keeps_snapshot = placement.as_ref().is_some_and(|placement| placement.covers(table))
                 || old.as_ref().is_some_and(|old| old.can_use(table, prepared));
             let lock = match keeps_snapshot {
-                true => tag.lock_at_snapshot(shard, &mut active.txn, mode, Wait::Wait),
-                false => tag.lock(shard, &mut active.txn, mode, Wait::Wait),
+                true => tag.lock_at_snapshot(shard, txn, mode, Wait::Wait),
+                false => tag.lock(shard, txn, mode, Wait::Wait),
             };
-            match lock.map_err(txn_error)? {
-                Lock::Granted | Lock::Skipped => {}
-                Lock::Queued(ticket) => return Ok(Some(ticket)),
+            if let Lock::Queued(ticket) = lock.map_err(txn_error)? {
+                return Ok(Some(ticket));
+            }
+        }
+        for own in indexes {
+            if let Lock::Queued(ticket) = own.request(shard, txn, objects).map_err(txn_error)? {
+                return Ok(Some(ticket));
             }
         }
         Ok(None)
+    };
+    let (txn, added) = (&mut active.txn, &mut backend.statement.scratch.referencing_locks);
+    *added = 0..0;
+    core.with_shard(|shard| {
+        let ticket = lock_all(shard, txn, &mut prepared.table_locks().chain(partitions), own_indexes)?;
+        if ticket.is_some() || key_tables.is_empty() {
+            return Ok(ticket);
+        }
+        let first = shard.lock_mark(txn);
+        let ticket = lock_all(shard, txn, &mut key_tables.iter().copied(), key_indexes)?;
+        if ticket.is_none() {
+            *added = first..shard.lock_mark(txn);
+        }
+        Ok(ticket)
     })
 }
 
@@ -213,8 +238,8 @@ pub async fn lock_table_exclusive(
     lock_table(backend, table.oid, TableLockMode::AccessExclusive, wait, deadline, Backend::restart_statement).await
 }
 
-/// Locks a table in the table lock mode that corresponds to `mode`. After a wait, `begin_again` lets the statement see
-/// the commits made in the meantime.
+/// Locks a table in the table lock mode that corresponds to `mode`, and its indexes for reading. After a wait,
+/// `begin_again` lets the statement see the commits made in the meantime.
 pub async fn lock_table_in_mode(
     backend: &mut Backend,
     table: Oid,
@@ -223,7 +248,20 @@ pub async fn lock_table_in_mode(
     deadline: Option<Instant>,
     begin_again: impl Fn(&mut Backend) -> Result<(), SqlError>,
 ) -> Result<(), Failure> {
-    lock_table(backend, table, mode.into(), wait, deadline, begin_again).await
+    lock_table(backend, table, mode.into(), wait, deadline, &begin_again).await?;
+    let objects = backend.database.catalog_spaces.objects;
+    if locks_on_access(&backend.core, &backend.activity)
+        && !backend.is_in_past()
+        && let Some(indexes) = backend.catalog().table(table).and_then(|own| IndexLock::of(own))
+    {
+        while let Lock::Queued(ticket) =
+            backend.with_txn(|shard, txn| indexes.request(shard, txn, objects)).map_err(txn_error)?
+        {
+            wait_for_lock(backend, ticket, deadline).await?;
+            begin_again(backend)?;
+        }
+    }
+    Ok(())
 }
 
 /// Locks a table for `LOCK TABLE`, whose ACCESS EXCLUSIVE mode also blocks autocommit reads.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_sql_binder::Binder;
+use cairn_sql_binder::partition_pushdown::with_pushed_conditions;
 use cairn_sql_binder::tree::{Expr, Query, Statement};
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::changes::without_later_partitions;
@@ -72,7 +73,7 @@ pub(crate) async fn lock_query_partitions(
         return Ok(false);
     }
     let (settings, mut scans) = (backend.bind_settings(), Vec::new());
-    let references = Statement::Query(Box::new(query.clone())).table_references();
+    let references = Statement::Query(Box::new(with_pushed_conditions(query))).table_references();
     for own in references.iter().filter(|own| is_local_tree(&own.table)) {
         scans.push(backend.with_eval_context(|context| {
             let conditions = Vec::from_iter(&own.conditions);

@@ -1,0 +1,86 @@
+//! An UPDATE or DELETE that finds no row needs no locks on referencing tables.
+//!
+//! Its plan contains those tables, so it normally locks them first. It releases them if it has found nothing. If one
+//! would block it, a query first checks whether there is a row.
+
+use std::rc::Rc;
+use std::time::Instant;
+
+use cairn_sql_binder::tree::{Expr, Statement};
+use cairn_sql_types::{Datum, Type, TypeId};
+
+use crate::backend::Backend;
+use crate::command_name::command_name;
+use crate::execute::stages::statement_fragment;
+use crate::execute::statements::Completed;
+use crate::execute::{modify, select};
+use crate::failure::Failure;
+use crate::plan::prepared::Prepared;
+use crate::plan::revalidate::is_plan_current;
+use crate::transaction::locks::{lock_statement_tables, table_tag};
+
+/// Returns whether the statement has no effect unless it finds a row.
+fn is_plain(backend: &Backend, prepared: &Prepared) -> bool {
+    matches!(prepared.statement(), Some(Statement::Update(_) | Statement::Delete(_)))
+        && prepared.bound.as_ref().is_some_and(|bound| !(bound.flags.volatile || bound.flags.sessions))
+        && !(prepared.is_fragment
+            || prepared.may_have_stages()
+            || prepared.has_side_effects()
+            || prepared.has_nested_calls())
+        && !(backend.core.has_remote_tiers()
+            || backend.core.is_read_only
+            || backend.is_participant()
+            || backend.is_in_past())
+        && is_plan_current(backend, prepared)
+        && !modify::fires_triggers(backend, prepared)
+}
+
+/// Returns whether such a statement would wait for a referencing table.
+#[inline]
+pub fn is_blocked(backend: &Backend, prepared: &Prepared) -> bool {
+    let (txn, objects) =
+        (backend.state.active_ref().map(|active| &active.txn), backend.database.catalog_spaces.objects);
+    is_plain(backend, prepared)
+        && prepared.foreign_key_tables(|| backend.catalog()).iter().any(|(table, mode)| {
+            backend.core.with_shard(|shard| table_tag(objects, *table).would_wait(shard, txn, *mode))
+        })
+}
+
+/// Completes a [blocked](is_blocked) statement if it has no row to change.
+pub async fn try_complete(
+    backend: &mut Backend,
+    prepared: &Prepared,
+    params: &[Datum],
+    deadline: Option<Instant>,
+) -> Result<Option<Completed>, Failure> {
+    let (statement, tag, mut query) = match prepared.statement() {
+        Some(own @ Statement::Update(update)) => (own, "UPDATE", update.key_query().query),
+        Some(own @ Statement::Delete(delete)) => (own, "DELETE", delete.key_query().query),
+        _ => return Ok(None),
+    };
+    backend.check_tables_writable(command_name(statement), prepared.tables())?;
+    query.limit = Some(Expr::Const(Datum::Int8(1), Type::plain(TypeId::INT8)));
+    let probe = statement_fragment(prepared, Statement::Query(Box::new(query)))?.without_foreign_key_tables();
+    let probe = lock_statement_tables(backend, Rc::new(probe), deadline).await?;
+    // A write does not read through the view of a STABLE routine, as the query would.
+    if is_plan_current(backend, prepared)
+        && backend.statement.scratch.view.is_none()
+        && select::collect_on_core(backend, &probe, params, deadline).await?.is_some_and(|found| found.rows.is_empty())
+    {
+        return modify::check_constant_errors(backend, prepared, params, Ok(Completed::rows(tag, 0))).map(Some);
+    }
+    backend.restart_statement()?;
+    Ok(None)
+}
+
+/// Releases the referencing tables of a statement that has changed no row, unless it has taken later locks.
+pub(crate) fn release_referencing_tables(backend: &mut Backend, prepared: &Prepared) {
+    let added = std::mem::take(&mut backend.statement.scratch.referencing_locks);
+    if !added.is_empty()
+        && is_plain(backend, prepared)
+        && backend.with_txn(|shard, txn| shard.lock_mark(txn)) == added.end
+    {
+        backend.with_txn(|shard, txn| shard.release_locks_since(txn, added.start));
+        backend.core.services.kick();
+    }
+}
