@@ -97,9 +97,8 @@ impl Uncommitted {
         let RowId { kind, oid, .. } = written.id;
         let is_beside_dependents = match kind {
             Kind::Publication | Kind::Object => true,
-            Kind::Schema | Kind::Type | Kind::Routine | Kind::Collation | Kind::Extension => {
-                self.edit.compatible.contains(&oid)
-            }
+            // `RemoteLock::Copies` protects types and routines.
+            Kind::Schema | Kind::Collation | Kind::Extension => self.edit.compatible.contains(&oid),
             _ => false,
         };
         self.assumes_no_shards |= self.edit.spares_ancestors && is_beside_dependents;

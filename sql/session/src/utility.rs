@@ -25,7 +25,9 @@ use cairn_sql_exec::settings::table::Definition;
 use cairn_sql_exec::settings::value;
 use cairn_sql_exec::time_travel::run_time_travel;
 use cairn_sql_exec::transaction::notify::{self, ListenAction};
-use cairn_sql_exec::transaction::partition_locks::{has_narrow_locks, with_ancestors};
+use cairn_sql_exec::transaction::partition_locks::{
+    has_narrow_local_locks, has_narrow_locks, is_local_only, with_ancestors,
+};
 use cairn_sql_exec::transaction::state::isolation_name;
 use cairn_sql_exec::transaction::{control, deferred, locks, savepoint, snapshot, temp_objects, two_phase};
 use cairn_sql_plpgsql::{call, interpreter};
@@ -532,7 +534,10 @@ async fn run_lock_table(
         prepared = revalidate::rebind_if_stale(backend, prepared).await?;
         let Some(Bound::Utility(utility)) = prepared.statement() else { unreachable!("called for LOCK TABLE") };
         let Utility::LockTable { tables, .. } = &**utility else { unreachable!("called for LOCK TABLE") };
-        let tables = &match mode.is_strong() && !has_narrow_locks(&backend.core, &backend.activity) {
+        let is_narrow = has_narrow_locks(&backend.core, &backend.activity)
+            || has_narrow_local_locks(&backend.core, &backend.activity)
+                && tables.iter().all(|table| is_local_only(&backend.catalog(), table));
+        let tables = &match mode.is_strong() && !is_narrow {
             true => with_ancestors(&backend.catalog(), tables),
             false => tables.clone(),
         };

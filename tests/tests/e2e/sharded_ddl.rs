@@ -143,6 +143,14 @@ fn check_validation([child, parent]: [&str; 2], connect: impl Fn() -> Client) {
             }
             a.ok("update child set n = 1 where id = 3");
         }
+        a.ok(&format!(
+            "alter table child drop constraint c; alter table child add constraint c {constraint} not valid"
+        ));
+        a.ok("set default_transaction_isolation = 'repeatable read'");
+        writer.ok("begin; update child set n = 1 where id = 1");
+        a.ok("alter table child validate constraint c");
+        writer.ok("commit");
+        a.ok("reset default_transaction_isolation");
         assert_eq!(a.ok("select convalidated from pg_constraint where conname = 'c'").value(), "t");
         a.ok("alter table child drop constraint c");
     }
@@ -197,7 +205,7 @@ fn intarray_of_another_database_does_not_replace_operators() {
 
 #[test]
 fn a_schema_is_not_renamed_under_the_first_distributed_table() {
-    let mut cluster = crate::tier_changes::alone();
+    let mut cluster = Cluster::start_with(1, &[]);
     let [mut a, mut b] = sessions(|| cluster.connect(0));
     a.ok("create schema s");
     a.ok("begin isolation level read committed; alter schema s rename to renamed");
@@ -209,6 +217,34 @@ fn a_schema_is_not_renamed_under_the_first_distributed_table() {
     b.ok(&format!("begin; create table s.t (id int primary key) {HOT}; insert into s.t values (1)"));
     assert_eq!(a.err("commit"), "40001");
     assert_eq!(b.ok("commit; table s.t").value(), "1");
+}
+
+#[test]
+fn local_tables_keep_narrow_locks_beside_shards() {
+    let server = Server::start(&SHARDED);
+    let [mut a, mut b, mut observer] = sessions(|| server.connect());
+    a.ok(&format!(
+        "create type e as enum ('x'); create table far (id int primary key) {PLACEMENT}; insert into far values (1), (2);
+         create table p (id int primary key) partition by list (id); create table p3 (id int primary key);
+         create table p1 partition of p for values in (1); create table p2 partition of p for values in (2);
+         insert into p values (1), (2)"
+    ));
+    for (first, second) in [
+        ("lock table p1", "update p set id = 2 where id = 2"),
+        ("create index on p1 (id)", "update p set id = 2 where id = 2"),
+        ("table p", "alter table p attach partition p3 for values in (3)"),
+        ("create table n (e e)", "alter type e add value 'y'"),
+    ] {
+        a.ok(&format!("begin isolation level read committed; {first}"));
+        b.ok(second);
+        a.ok("commit");
+    }
+    // A distributed query must neither skip a rewritten partition nor read its old space.
+    a.ok("begin; truncate p1; insert into p1 values (1)");
+    b.ask("select 1 / (count(*) = 2)::int from far join p using (id)");
+    observer.until_blocked(b.key);
+    a.ok("commit");
+    assert_eq!(b.outcome(), "ok");
 }
 
 #[test]

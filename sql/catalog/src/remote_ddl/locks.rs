@@ -26,7 +26,7 @@ pub enum RemoteLock<'a> {
     Provisioning(&'a str),
     /// `KeyShare` while a transaction has uncommitted tables on a replica set.
     NewTables(&'a str),
-    /// `Update` while a new extension commits.
+    /// `Update` while a new extension commits, or another change that uncommitted remote tables would miss.
     ExtensionCommit,
 }
 

@@ -22,13 +22,13 @@ use cairn_sql_exec::lease::{allows_concurrent_ddl, allows_unused_copies};
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate;
 use cairn_sql_exec::transaction::ddl_locks::ClosedTables;
-use cairn_sql_exec::transaction::partition_locks::has_narrow_locks;
+use cairn_sql_exec::transaction::partition_locks::{has_narrow_local_locks, has_narrow_locks};
 use cairn_sql_exec::transaction::{in_doubt, locks};
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Lock, LockMode, Shard, Txn, TxnError, Wait};
 
 use super::lock_modes::{LockPlan, Request};
-use super::{ddl_of, is_temporary_ddl};
+use super::{ddl_of, is_temporary_ddl, narrow_locks};
 
 /// The number of deadlocks that a statement resolves by releasing its own locks.
 const BACKOFFS_MAX: usize = 16;
@@ -161,7 +161,13 @@ pub(super) async fn lock_statement(
             break;
         }
         let is_narrow = has_narrow_locks(&core, &backend.activity);
-        let plan = LockPlan::of(&catalog, ddl, prepared, core.has_remote_tiers(), is_narrow);
+        let mut plan = LockPlan::of(&catalog, ddl, prepared, core.has_remote_tiers(), is_narrow);
+        if !is_narrow
+            && has_narrow_local_locks(&core, &backend.activity)
+            && narrow_locks::applies_beside_shards(&catalog, ddl, &plan.table_locks())
+        {
+            plan = LockPlan::of(&catalog, ddl, prepared, true, true);
+        }
         let tables = plan.table_locks();
         if closed.close(backend, &tables, deadline).await? {
             continue;

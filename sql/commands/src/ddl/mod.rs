@@ -168,6 +168,14 @@ fn ddl_future<'a>(
             // This is no longer possible once an event trigger has written rows.
             online::use_read_committed(backend);
         }
+        if let Ddl::AlterTable { table, actions, .. } = ddl_of(&prepared)?
+            && alone
+            && table.is_distributed()
+            && matches!(actions[..], [AlterTable::ValidateConstraint { .. }])
+        {
+            // The coordinator then reads a new snapshot, and admits writers.
+            online::use_read_committed(backend);
+        }
         let command = event_trigger::Command::begin(&backend.activity, &backend.catalog(), &prepared)
             .filter(|_| !backend.is_participant());
         if let Some(command) = &command {

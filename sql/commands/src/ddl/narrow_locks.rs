@@ -1,4 +1,4 @@
-//! The locks of DDL on a server without shards. Its statements lock each partition and each referenced table that they
+//! The locks of DDL that involves no shard. Statements lock each partition and each referenced table that they
 //! reach, so DDL need not lock ancestors and referencing tables.
 
 use std::sync::Arc;
@@ -8,9 +8,38 @@ use cairn_sql_binder::object::ObjectDdl;
 use cairn_sql_binder::partition::PartitionAction;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::{Catalog, Oid};
+use cairn_sql_exec::transaction::partition_locks::is_local_only;
 use cairn_txn::TableLockMode::{self, AccessExclusive, AccessShare, ShareRowExclusive, ShareUpdateExclusive};
 
 use super::inheritance;
+
+/// Returns whether a statement can take these locks on a server with shards. `wide` has the locks that it would otherwise
+/// take. A move of its tables conflicts with the narrow locks too, so they stay local.
+pub(super) fn applies_beside_shards(catalog: &Catalog, ddl: &Ddl, wide: &[(Oid, TableLockMode)]) -> bool {
+    let is_covered = match ddl {
+        // These edit the catalog in steps that do not know their lock plan.
+        _ if ddl.runs_alone().is_some() || super::lock_modes::moved_table(ddl).is_some() => false,
+        Ddl::CreateTable(new) => new.partitioning.parent.is_some(),
+        Ddl::Drop { cascade, .. } => !cascade,
+        // Uncommitted distributed tables have locked the copies of their types and routines.
+        Ddl::Routine(RoutineDdl::Put { .. }) | Ddl::Type(TypeDdl::Alter { .. }) => true,
+        Ddl::AlterTable { .. }
+        | Ddl::CreateIndex { .. }
+        | Ddl::Reindex { .. }
+        | Ddl::Rename { .. }
+        | Ddl::SetSchema { .. }
+        | Ddl::Truncate { .. }
+        | Ddl::Triggers { .. }
+        | Ddl::Policy(_) => true,
+        _ => false,
+    };
+    let tables = wide.iter().filter_map(|(table, _)| catalog.table(*table));
+    let mut roots = Vec::from_iter(tables.map(|table| catalog.ancestors(table).last().unwrap_or(table)));
+    roots.sort_by_key(|root| root.oid);
+    roots.dedup_by_key(|root| root.oid);
+    // Changing a table can rewrite a publication, which shards depend on.
+    is_covered && catalog.publications().is_empty() && roots.into_iter().all(|root| is_local_only(catalog, root))
+}
 
 /// Returns a table and its partitions.
 fn tree<'a>(catalog: &'a Catalog, table: &'a Arc<Table>) -> impl Iterator<Item = &'a Arc<Table>> {

@@ -7,6 +7,7 @@ use std::time::Instant;
 use cairn_sql_binder::view_text;
 use cairn_sql_catalog::CatalogError;
 use cairn_sql_catalog::object_locks::ObjectLock;
+use cairn_sql_catalog::remote_ddl::copies::RemoteLock;
 use cairn_sql_catalog::schema::View;
 use cairn_sql_catalog::{Edit, Oid, changes};
 use cairn_sql_types::SqlError;
@@ -66,9 +67,10 @@ fn others_create_remote_tables(core: &Core, txn: &Txn, database: Oid) -> bool {
 /// Also updates the texts of views.
 pub async fn store_additive_changes(backend: &mut Backend) -> Result<(), SqlError> {
     let private = backend.state.active_ref().and_then(|active| active.catalog.as_deref());
-    let (assumes_no_shards, tables) =
-        (private.is_some_and(changes::assumes_no_shards), private.map(changes::additive_tables));
-    if assumes_no_shards && backend.core.has_remote_tiers() {
+    let assumes_no_shards = private.is_some_and(changes::assumes_no_shards);
+    let (tables, view_mode) =
+        (private.map(changes::additive_tables).unwrap_or_default(), private.and_then(changes::view_texts_lock_mode));
+    if assumes_no_shards {
         let (core, database) = (backend.core.clone(), backend.database.oid);
         // A table that is created after the check waits for this commit, and then sees its changes.
         let lock = RemoteLock::ExtensionCommit.of(database);
@@ -77,19 +79,18 @@ pub async fn store_additive_changes(backend: &mut Backend) -> Result<(), SqlErro
         {
             wait_for_lock(backend, ticket, backend.statement_deadline()).await?;
         }
-        if backend.database.catalog().tables().any(|table| table.is_distributed())
-            || backend
-                .state
-                .active_ref()
-                .is_some_and(|active| others_create_remote_tables(&core, &active.txn, database))
+        if core.has_remote_tiers()
+            && (backend.database.catalog().tables().any(|table| table.is_distributed())
+                || backend
+                    .state
+                    .active_ref()
+                    .is_some_and(|active| others_create_remote_tables(&core, &active.txn, database)))
         {
             return Err(serialization_failure(
                 "schema change conflicts with the creation of the first distributed table",
             ));
         }
     }
-    let (tables, view_mode) =
-        (private.map(changes::additive_tables).unwrap_or_default(), private.and_then(changes::view_texts_lock_mode));
     let has_additive_changes = !tables.is_empty();
     for table in tables {
         let lock = ObjectLock::object(backend.database.oid, table);

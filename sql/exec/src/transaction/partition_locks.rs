@@ -12,7 +12,7 @@ use cairn_sql_binder::tree::{Expr, Query, Statement};
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::changes::without_later_partitions;
 use cairn_sql_catalog::partition::locks::{self, Reached};
-use cairn_sql_catalog::schema::Table;
+use cairn_sql_catalog::schema::{Distribution, Table};
 use cairn_sql_short::eval_constant;
 use cairn_sql_types::kernel::Volatility;
 use cairn_sql_types::{Datum, SqlError};
@@ -35,10 +35,23 @@ pub(crate) fn locks_on_access(core: &Core, session: &SessionActivity) -> bool {
 /// Returns whether DDL can rely on those locks, and spare ancestors and referencing tables. A recovered prepared
 /// transaction may come from a release that did not take them.
 pub fn has_narrow_locks(core: &Core, session: &SessionActivity) -> bool {
-    locks_on_access(core, session)
-        && !core.has_remote_tiers()
-        && !core.prepared.has_recovered()
-        && followers_check_partitions(core)
+    !core.has_remote_tiers() && has_narrow_local_locks(core, session)
+}
+
+/// Like [`has_narrow_locks`], for [local](is_local_only) tables on a server that may have shards.
+pub fn has_narrow_local_locks(core: &Core, session: &SessionActivity) -> bool {
+    locks_on_access(core, session) && !core.prepared.has_recovered() && followers_check_partitions(core)
+}
+
+/// Returns whether no other coordinator and no cross-shard foreign key uses a table or its partition tree.
+pub fn is_local_only(catalog: &Catalog, table: &Arc<Table>) -> bool {
+    let root = catalog.ancestors(table).last().unwrap_or(table);
+    catalog.descendants(root).into_iter().chain([root]).all(|own| {
+        let referencing = own.referenced_by.iter().filter_map(|(other, _)| catalog.table(*other));
+        let incoming = referencing.flat_map(|other| &other.foreign_keys).filter(|key| key.target == own.oid);
+        !(own.is_distributed() || own.distribution == Distribution::Globally)
+            && incoming.chain(&own.foreign_keys).all(|key| !key.apart)
+    })
 }
 
 /// Returns tables in lock order, each after its ancestors.
