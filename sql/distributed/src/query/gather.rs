@@ -17,6 +17,7 @@ use cairn_sql_exec::execute::stages::{self, statement_fragment};
 use cairn_sql_exec::execute::{remote_routines, remote_views};
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_exec::transaction::partition_locks::lock_query_partitions;
 use cairn_sql_parser::files::FileRelation;
 use cairn_sql_router::placement::TableLocation;
 use cairn_sql_types::kernel::EvalContext;
@@ -42,6 +43,10 @@ pub(crate) async fn gather_remote_rows(
     deadline: Option<Instant>,
 ) -> Result<Rc<Prepared>, Failure> {
     move_cursors::lock_for_statement(backend, &prepared, params, deadline).await?;
+    if let Some(query) = prepared.query() {
+        // Wait for local partitions before the statement's snapshot is fixed.
+        Box::pin(lock_query_partitions(backend, (query, &*prepared), params, None, deadline)).await?;
+    }
     if let Some(rest) = Box::pin(workers::fetch_or_distribute(backend, &prepared, params, deadline)).await? {
         return Ok(rest);
     }

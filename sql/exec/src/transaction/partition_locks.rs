@@ -69,7 +69,7 @@ fn is_constant(value: &Expr) -> bool {
 }
 
 /// Locks the partitions that a query of a statement may read through `view`. Returns whether it has waited.
-pub(crate) async fn lock_query_partitions(
+pub async fn lock_query_partitions(
     backend: &mut Backend,
     (query, prepared): (&Query, &Prepared),
     params: &[Datum],

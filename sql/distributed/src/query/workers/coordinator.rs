@@ -15,6 +15,7 @@ use cairn_sql_exec::execute::stages::statement_fragment;
 use cairn_sql_exec::execute::statements::defer_notices;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_exec::transaction::partition_locks::lock_query_partitions;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use futures::future::join_all;
 use serde::de::DeserializeOwned;
@@ -55,6 +56,7 @@ pub(super) async fn run(
 ) -> Result<Option<RowBuffer>, Failure> {
     let Some(sources) = sources::of(backend, query, params)? else { return Ok(None) };
     snapshot::hold_statement_snapshot(backend, &sources.shards, deadline).await?;
+    Box::pin(lock_query_partitions(backend, (query, prepared), params, None, deadline)).await?;
     let mut execution = Execution { prepared, query, params, deadline, sources, participants: Vec::new() };
     let done = async {
         for shard in &execution.sources.shards {
