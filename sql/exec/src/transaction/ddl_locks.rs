@@ -70,7 +70,7 @@ pub async fn store_additive_changes(backend: &mut Backend) -> Result<(), SqlErro
     let assumes_no_shards = private.is_some_and(changes::assumes_no_shards);
     let (tables, view_mode) =
         (private.map(changes::additive_tables).unwrap_or_default(), private.and_then(changes::view_texts_lock_mode));
-    if assumes_no_shards {
+    if assumes_no_shards && backend.core.has_remote_tiers() {
         let (core, database) = (backend.core.clone(), backend.database.oid);
         // A table that is created after the check waits for this commit, and then sees its changes.
         let lock = RemoteLock::ExtensionCommit.of(database);
@@ -79,12 +79,11 @@ pub async fn store_additive_changes(backend: &mut Backend) -> Result<(), SqlErro
         {
             wait_for_lock(backend, ticket, backend.statement_deadline()).await?;
         }
-        if core.has_remote_tiers()
-            && (backend.database.catalog().tables().any(|table| table.is_distributed())
-                || backend
-                    .state
-                    .active_ref()
-                    .is_some_and(|active| others_create_remote_tables(&core, &active.txn, database)))
+        if backend.database.catalog().tables().any(|table| table.is_distributed())
+            || backend
+                .state
+                .active_ref()
+                .is_some_and(|active| others_create_remote_tables(&core, &active.txn, database))
         {
             return Err(serialization_failure(
                 "schema change conflicts with the creation of the first distributed table",
