@@ -55,6 +55,17 @@ pub(super) fn bind_reindex(binder: &mut Binder<'_>, syntax: &Reindex) -> Result<
             lasting.filter(|_| !is_system).map(all).collect()
         }
     };
+    let mut at = 0;
+    while matches!(syntax.what, ReindexWhat::Index | ReindexWhat::Table) && at < tables.len() {
+        let (parent, index) = (tables[at].table.clone(), tables[at].only);
+        for partition in binder.catalog.partitions(&parent) {
+            let only = index.and_then(|index| partition.attached_object(index));
+            if only.is_some() == index.is_some() {
+                tables.push(Indexes { table: partition.clone(), only });
+            }
+        }
+        at += 1;
+    }
     tables.retain(|one| one.table.schema != Oid::PG_CATALOG && !one.table.indexes.is_empty());
     tables.sort_by_key(|one| one.table.oid);
     Ok(Ddl::Reindex { tables, alone })
