@@ -103,12 +103,19 @@ ifdef T
 else
 	@$(TIMED) tests $(NEXTEST) $(TEST_TARGETS) --final-status-level skip
 	@scripts/slowest-tests
-	@$(TIMED) "documentation examples" $(FAST) test $(FAST_OPTIONS) --doc --quiet
-	@$(TIMED) "released API" $(MAKE) --no-print-directory api
-	@$(TIMED) bindings sh -c '$(TEST_BINDINGS)'
-	@$(TIMED) drivers sh -c '$(TEST_DRIVERS)'
-	@$(TIMED) console sh -c '$(TEST_CONSOLE) data security'
+	@for part in api bindings drivers console; do scripts/install-tools $$part || exit; done
+	@$(MAKE) --no-print-directory --jobs=2 --output-sync=line test-steps-cargo test-steps-other
 endif
+
+# The last steps of `make test` mostly use one processor each, so they run in two groups. Cargo ignores Make's job limit.
+test-steps-cargo:
+	@$(TIMED) "documentation examples" MAKEFLAGS= MFLAGS= $(FAST) test $(FAST_OPTIONS) --doc --quiet
+	@$(TIMED) drivers MAKEFLAGS= MFLAGS= sh -c '$(TEST_DRIVERS)'
+
+test-steps-other:
+	@$(TIMED) "released API" MAKEFLAGS= MFLAGS= scripts/released-api
+	@$(TIMED) bindings MAKEFLAGS= MFLAGS= sh -c '$(TEST_BINDINGS)'
+	@$(TIMED) console sh -c '$(TEST_CONSOLE) data security'
 
 # With an end-to-end test among the targets, Cargo selects the same features as for `make test`.
 test-bindings: tools
@@ -197,3 +204,4 @@ bindings: tools wasm
 
 .PHONY: help tools test-tools build run cluster demo test test-bindings test-console plugin-examples check smoke record
 .PHONY: fixture api fmt ruff clippy doc dist console bindings drivers test-drivers wasm playground test-wasm
+.PHONY: test-steps-cargo test-steps-other
