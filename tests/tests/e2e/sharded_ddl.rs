@@ -205,7 +205,7 @@ fn intarray_of_another_database_does_not_replace_operators() {
 
 #[test]
 fn a_schema_is_not_renamed_under_the_first_distributed_table() {
-    let mut cluster = Cluster::start_with(1, &[]);
+    let mut cluster = crate::tier_changes::alone();
     let [mut a, mut b] = sessions(|| cluster.connect(0));
     a.ok("create schema s");
     a.ok("begin isolation level read committed; alter schema s rename to renamed");
