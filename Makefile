@@ -1,7 +1,8 @@
 # `make run` and `make test` work on a fresh Debian machine with Rust. `make help` lists the targets.
 # Build products go to $CARGO_TARGET_DIR. It defaults to a cache outside the clone, so clones share compiled dependencies.
+# CI compiles those with other options, so it has its own directory.
 
-export CARGO_TARGET_DIR ?= $(HOME)/.cache/cairn/target
+export CARGO_TARGET_DIR ?= $(HOME)/.cache/cairn/target$(if $(CI),-ci)
 TOOLS := $(or $(CAIRN_TOOLS),$(HOME)/.cache/cairn/tools)
 # scripts/install-tools puts pgbench and cargo-nextest here when the machine has none.
 export PATH := $(PATH):$(TOOLS)/bin
