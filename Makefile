@@ -165,7 +165,11 @@ ruff:
 	$(TOOLS)/api-python/bin/ruff check --no-cache --select E4,E7,E9,F tests/clients tests/cql tests/drivers tests/kafka
 
 clippy: tools
+ifdef CI
+	RUSTC_WORKSPACE_WRAPPER=$(CURDIR)/scripts/ci-clippy $(FAST) build $(FAST_OPTIONS) --all-targets
+else
 	$(FAST) clippy $(FAST_OPTIONS) --all-targets -- -D warnings
+endif
 
 doc: tools
 	RUSTDOCFLAGS="-D warnings" cargo doc --release --workspace --no-deps
