@@ -6,12 +6,11 @@ use std::sync::Arc;
 use cairn_base::{LogIndex, SpaceId, Timestamp};
 use cairn_engine_api::{Cursor, Direction, EngineError, Entry, KeyRange};
 
-use crate::bounds::OwnedRange;
 use crate::column_read_set::ColumnReadSet;
 use crate::engines::Registered;
 use crate::error::TxnError;
-use crate::fetch::ReadTask;
-use crate::overlay::{OverlayScan, Visible};
+use crate::overlay::{Overlay, OverlayScan, Visible};
+use crate::run::deleted_prefix::ScanRequest;
 use crate::txn::State;
 use crate::writeset::{ScanAsOf, Written};
 
@@ -175,6 +174,7 @@ pub struct TxnCursor<'a> {
     pub(crate) merge: Merge<'a>,
     pub(crate) state: &'a State,
     pub(crate) engine: &'a Registered,
+    pub(crate) overlay: &'a Overlay,
     pub(crate) space: SpaceId,
     pub(crate) at: Timestamp,
     pub(crate) range: KeyRange<'a>,
@@ -236,11 +236,9 @@ impl<'a> TxnCursor<'a> {
                 Ok(entry)
             }
             Err(EngineError::NotResident) => {
-                let range = OwnedRange::copy(self.range);
-                let engine = Arc::clone(&self.engine.engine);
-                let task = ReadTask::range(engine, self.space, range, self.direction, self.at);
-                let rows_max = self.pulled.rows + self.pulled.deleted + ReadTask::ROWS_AHEAD;
-                Err(TxnError::NotResident(Box::new(task.with_rows_max(rows_max))))
+                let scan = ScanRequest { space: self.space, range: self.range, direction: self.direction, at: self.at };
+                let rows = self.pulled.rows + self.pulled.deleted;
+                Err(TxnError::NotResident(self.state.misses.fetch_scan(self.engine, self.overlay, scan, rows)))
             }
             Err(error) => Err(error.into()),
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cairn_base::{EngineCode, SpaceId, Timestamp};
-use cairn_engine_api::{Engine, EngineError};
+use cairn_engine_api::{Cursor, Direction, Engine, EngineError, KeyRange};
 
 /// Table of engines by [`EngineCode`]. Cheap to clone; the same on all threads.
 #[derive(Clone, Debug, Default)]
@@ -21,6 +21,24 @@ pub(crate) struct Registered {
     pub(crate) slow_apply: bool,
     /// Whether writes are subject to admission control.
     pub(crate) admission: bool,
+}
+
+impl Registered {
+    /// Opens a cursor that never waits for a disk.
+    #[inline]
+    pub(crate) fn scan_on_core(
+        &self,
+        space: SpaceId,
+        range: KeyRange<'_>,
+        at: Timestamp,
+        direction: Direction,
+    ) -> Result<Box<dyn Cursor + '_>, EngineError> {
+        if !self.resident {
+            return self.engine.scan(space, range, at, direction);
+        }
+        let resident = self.engine.capabilities().resident.expect("capabilities do not change");
+        resident.scan_resident(space, range, at, direction)
+    }
 }
 
 impl Engines {

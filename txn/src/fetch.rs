@@ -1,16 +1,22 @@
 //! Loading rows into an engine's cache on a reader pool.
 
+mod misses;
+mod rows;
+
 use std::fmt;
 use std::sync::Arc;
 
 use cairn_base::{SpaceId, Timestamp};
 use cairn_engine_api::{Direction, Engine, EngineError, KeyRange};
 
+pub(crate) use self::misses::Misses;
+use self::rows::{FetchedRanges, FetchedRows};
 use crate::bounds::OwnedRange;
 use crate::locks::TxnId;
+use crate::run::deleted_prefix::ScanRequest;
 
 /// A read that missed the cache on a core. [`ReadTask::run`] repeats it on any thread with the engine's blocking
-/// methods and discards the rows, which leaves the blocks in the engine's cache.
+/// methods, which leaves the blocks in the engine's cache.
 pub struct ReadTask {
     engine: Arc<dyn Engine>,
     space: SpaceId,
@@ -28,6 +34,8 @@ enum What {
         range: OwnedRange,
         direction: Direction,
         rows_max: usize,
+        /// Receives the rows. Without it, they are discarded.
+        output: Option<Arc<FetchedRanges>>,
     },
 }
 
@@ -53,7 +61,7 @@ impl ReadTask {
         direction: Direction,
         at: Timestamp,
     ) -> Self {
-        Self { engine, space, at, what: What::Range { range, direction, rows_max: Self::ROWS_AHEAD } }
+        Self { engine, space, at, what: What::Range { range, direction, rows_max: Self::ROWS_AHEAD, output: None } }
     }
 
     /// Creates a task that stands for the decision of a prepared transaction.
@@ -80,6 +88,13 @@ impl ReadTask {
     pub fn with_rows_ahead(mut self, rows: usize) -> Self {
         if let What::Range { rows_max, .. } = &mut self.what {
             *rows_max = rows_max.saturating_sub(Self::ROWS_AHEAD) + rows;
+        }
+        self
+    }
+
+    fn with_output(mut self, ranges: Arc<FetchedRanges>) -> Self {
+        if let What::Range { output, .. } = &mut self.what {
+            *output = Some(ranges);
         }
         self
     }
@@ -117,12 +132,23 @@ impl ReadTask {
                 }
                 Ok(rows)
             }
-            What::Range { range, direction, rows_max } => {
+            What::Range { range, direction, rows_max, output } => {
+                let needed = rows_max.saturating_sub(Self::ROWS_AHEAD) + 1;
+                if let Some(output) = output {
+                    let scan =
+                        ScanRequest { space: self.space, range: range.as_range(), direction: *direction, at: self.at };
+                    let fetched = FetchedRows::read(&*self.engine, scan, *rows_max)?;
+                    let rows = fetched.count_if_enough(needed);
+                    output.insert(fetched);
+                    if let Some(rows) = rows {
+                        return Ok(rows);
+                    }
+                }
                 let rows = self.run_range(range.as_range(), *direction, *rows_max)?;
                 // In a small cache, reading ahead can evict the rows that the cursor needs first. Even a few small
                 // rows can, because their old versions share their blocks.
                 if rows > 0 {
-                    self.run_range(range.as_range(), *direction, rows_max.saturating_sub(Self::ROWS_AHEAD) + 1)?;
+                    self.run_range(range.as_range(), *direction, needed)?;
                 }
                 Ok(rows)
             }

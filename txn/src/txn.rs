@@ -10,6 +10,7 @@ use cairn_engine_api::{Direction, KeyRange};
 use smallvec::SmallVec;
 
 use crate::bounds::OwnedRange;
+use crate::fetch::Misses;
 use crate::locks::{HeldLocks, Ticket, TxnId};
 use crate::mode::{Access, Isolation};
 use crate::readset::{ReadMark, ReadSet};
@@ -170,6 +171,7 @@ pub(crate) struct State {
     /// The newest commit that any result of this transaction depended on.
     pub(crate) newest_read: Cell<LogIndex>,
     pub(crate) reads: RefCell<ReadSet>,
+    pub(crate) misses: Misses,
     pub(crate) guards: RefCell<Vec<Guard>>,
     /// An earlier snapshot kept open for the guards.
     pub(crate) guard_hold: Option<Timestamp>,
@@ -227,6 +229,7 @@ impl State {
             has_read: Cell::new(false),
             newest_read: Cell::new(LogIndex::ZERO),
             reads: RefCell::new(ReadSet::new(reads_bytes_max)),
+            misses: Misses::default(),
             guards: RefCell::default(),
             guard_hold: None,
             writes: WriteSet::default(),
@@ -279,6 +282,7 @@ impl State {
     /// Discards the reads, writes and savepoints.
     pub(crate) fn clear(&mut self) {
         self.reads.get_mut().clear();
+        self.misses = Misses::default();
         self.guards.get_mut().clear();
         self.writes.clear();
         self.writer = None;

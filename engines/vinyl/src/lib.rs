@@ -21,9 +21,8 @@
 //!
 //! **Bloom filters** cover the keys without timestamps, so they work for point reads at any timestamp.
 //!
-//! **A core never waits for this engine's disk.** Reads on the core use [`ResidentRead`], which accesses only memtables
-//! and the block cache. `apply` can stall behind compactions, so it runs on the applier thread, and [`Admission`] slows
-//! only the writers of this engine.
+//! **Reads on the core** use [`ResidentRead`], which accesses only memtables and the block cache. `apply` can stall
+//! behind compactions, so it runs on the applier thread, and [`Admission`] slows only the writers of this engine.
 //!
 //! **Two caches precede RocksDB:** `row_cache` for point reads, and `range_cache` for the scans of a core.
 //!

@@ -43,7 +43,7 @@ impl RowIds {
         Ok(match self.next.entry(space) {
             Entry::Occupied(next) => next.into_mut(),
             Entry::Vacant(unknown) => {
-                let last = if txn.created(space) { 0 } else { last_id(shard, space)? };
+                let last = if txn.created(space) { 0 } else { last_id(shard, txn, space)? };
                 unknown.insert(last + 1)
             }
         })
@@ -56,10 +56,11 @@ impl RowIds {
 }
 
 /// Returns the greatest id in a space, or 0 if it is empty.
-fn last_id(shard: &mut Shard, space: SpaceId) -> Result<i64, Stop> {
+fn last_id(shard: &mut Shard, writer: &Txn, space: SpaceId) -> Result<i64, Stop> {
     // A read-write transaction also sees commits that are not durable yet, such as that of a transaction prepared
     // before the restart.
     let mut txn = shard.begin(Isolation::ReadCommitted, Access::ReadWrite)?;
+    txn.swap_misses(writer);
     let found = shard.begin_statement(&mut txn).map_err(Stop::from).and_then(|()| {
         let mut cursor = shard.scan(&txn, space, KeyRange::ALL, Direction::Backward)?;
         match cursor.next()? {
@@ -69,6 +70,7 @@ fn last_id(shard: &mut Shard, space: SpaceId) -> Result<i64, Stop> {
                 .map_err(|error| SqlError::new(SqlState::DATA_CORRUPTED, error.to_string()).into()),
         }
     });
+    txn.swap_misses(writer);
     shard.abort(txn);
     let found = found?;
     // After a restart, the ids used by in-doubt transactions exist only in their write sets.

@@ -185,6 +185,49 @@ fn a_scan_advances_when_old_versions_overflow_the_cache() {
     assert_eq!(client.ok("delete from t where body = ''").tag, "DELETE 1000");
 }
 
+/// Starts a server whose vinyl cache is small, and whose history retains deleted rows.
+fn with_small_cache() -> (Server, Client) {
+    let server = Server::start(&["instance.vinyl.cache=1M", "instance.history.seconds=3600"]);
+    let mut client = server.connect();
+    client.set_timeout(Duration::from_secs(120));
+    (server, client)
+}
+
+#[test]
+fn scans_pass_deleted_rows_that_overflow_the_cache() {
+    let (mut server, mut client) = with_small_cache();
+    client.ok("create table parent (id int primary key); insert into parent values (1), (2)");
+    client.ok("create table t (id int primary key, parent int references parent, body text) using vinyl");
+    client.ok("insert into t select i, 1, repeat(md5(i::text), 64) from generate_series(1, 2000) i");
+    client.ok("create table keyless (id int, body text) using vinyl");
+    client.ok("insert into keyless select id, body from t order by id");
+    client.ok("delete from t where id between 3 and 1000; delete from keyless where id > 1");
+    client.ok("checkpoint");
+    server.kill();
+    server.restart().expect("started");
+    let mut client = server.connect();
+    client.set_timeout(Duration::from_secs(120));
+    assert_eq!(client.ok("select id from t where id < 1001 order by id desc limit 1 for update").value(), "2");
+    assert_eq!(client.ok("delete from parent where id = 2").tag, "DELETE 1");
+    client.ok("insert into keyless values (2, '')");
+    assert_eq!(client.ok("select sum(id) from keyless").value(), "3");
+    client.ok("create index on t (parent)");
+    client.ok("check table t");
+    client.ok("begin; delete from t where id between 1001 and 1999");
+    assert_eq!(client.ok("update t set body = ''").tag, "UPDATE 3");
+}
+
+#[test]
+fn rows_larger_than_the_cache_are_read_and_updated() {
+    let (_server, mut client) = with_small_cache();
+    client.ok("create table t (id int primary key, n int, body text) using vinyl");
+    client.ok("insert into t select i, 0, repeat(md5(i::text), 50000) from generate_series(1, 4) i");
+    client.ok("checkpoint");
+    assert_eq!(client.ok("update t set n = 1 where id = 2 returning octet_length(body)").value(), "1600000");
+    client.ok("alter table t add check (n < 2)");
+    assert_eq!(client.ok("delete from t where n = 0").tag, "DELETE 3");
+}
+
 /// The statement is suspended for each function call, and none of the calls blocks.
 #[test]
 fn statement_with_many_function_calls_is_cancelled_and_times_out() {

@@ -13,7 +13,6 @@ use smallvec::SmallVec;
 
 use super::commit::surviving;
 use super::large::Encoded;
-use crate::bounds::OwnedRange;
 use crate::cursor::{Merge, Pulled, TxnCursor};
 use crate::engines::{Engines, Registered};
 use crate::error::TxnError;
@@ -95,6 +94,9 @@ impl CommittedStore {
         }
         let engine = self.engines.of(space)?;
         match engine_get(engine, space, key, at, out) {
+            Err(EngineError::NotResident) if state.misses.count_key(space, key) => {
+                Ok(engine.engine.get(space, key, at, out)?)
+            }
             Err(EngineError::NotResident) => {
                 let task = ReadTask::key(Arc::clone(&engine.engine), space, key, at);
                 Err(TxnError::NotResident(Box::new(task)))
@@ -123,12 +125,47 @@ impl CommittedStore {
             false => {
                 let scan = ScanRequest { space, range, direction, at };
                 let rest = overlay.as_mut().and_then(|overlay| self.skip_deleted_prefix(state, scan, overlay));
-                Some(engine_scan(registered, space, rest.unwrap_or(range), at, direction)?)
+                let rest = rest.unwrap_or(range);
+                let opened = match registered.resident && !state.misses.is_empty() {
+                    true => self.scan_after_miss(state, registered, scan, rest),
+                    false => registered.scan_on_core(space, rest, at, direction),
+                };
+                if matches!(opened, Err(EngineError::NotResident)) {
+                    return Err(TxnError::NotResident(state.misses.fetch_scan(registered, &self.overlay, scan, 0)));
+                }
+                Some(opened?)
             }
         };
         let merge = Merge::new(direction, own, overlay, engine);
-        let pulled = Pulled::default();
-        Ok(TxnCursor { merge, state, engine: registered, space, at, range, direction, tracking, columns: None, pulled })
+        let (engine, overlay, pulled) = (registered, &self.overlay, Pulled::default());
+        Ok(TxnCursor { merge, state, engine, overlay, space, at, range, direction, tracking, columns: None, pulled })
+    }
+
+    /// Opens the engine's cursor over the `rest` of a scan, for a transaction that has [missed](crate::fetch::Misses).
+    #[inline(never)]
+    fn scan_after_miss<'a>(
+        &self,
+        state: &State,
+        registered: &'a Registered,
+        scan: ScanRequest<'_>,
+        rest: KeyRange<'_>,
+    ) -> Result<Box<dyn Cursor + 'a>, EngineError> {
+        let ScanRequest { space, direction, at, .. } = scan;
+        if state.misses.is_stalled(scan) {
+            return registered.engine.scan(space, rest, at, direction);
+        }
+        let scan = ScanRequest { space, range: rest, direction, at };
+        // The window omits bulk loads.
+        let fetched = state.misses.fetched(scan).filter(|rows| {
+            rows.at == at
+                || (rows.at < at
+                    && !state.writes.is_bulk_loaded(space)
+                    && self.window.change(space, Read::Range(rows.split().0), rows.at) == Change::None)
+        });
+        match fetched {
+            Some(rows) => Ok(rows.open(registered, scan)),
+            None => registered.scan_on_core(space, rest, at, direction),
+        }
     }
 
     /// See [`DeletedPrefixes::skip`].
@@ -140,7 +177,7 @@ impl CommittedStore {
     ) -> Option<KeyRange<'a>> {
         let ScanRequest { space, range, direction, at } = scan;
         let oldest = self.progress(space.engine())?.unapplied.front()?;
-        let open = move || engine_scan(self.engines.of(space).ok()?, space, range, at, direction).ok();
+        let open = move || self.engines.of(space).ok()?.scan_on_core(space, range, at, direction).ok();
         let rest = self.deleted_prefixes.skip(scan, oldest, overlay, open)?;
         state.depends_on(oldest.index);
         Some(rest)
@@ -282,28 +319,4 @@ fn engine_get(
     }
     let resident = registered.engine.capabilities().resident.expect("powers do not change");
     resident.get_resident(space, key, at, out)
-}
-
-fn engine_scan<'a>(
-    registered: &'a Registered,
-    space: SpaceId,
-    range: KeyRange<'_>,
-    at: Timestamp,
-    direction: Direction,
-) -> Result<Box<dyn Cursor + 'a>, TxnError> {
-    let result = match registered.resident {
-        false => registered.engine.scan(space, range, at, direction),
-        true => {
-            let resident = registered.engine.capabilities().resident;
-            resident.expect("powers do not change").scan_resident(space, range, at, direction)
-        }
-    };
-    match result {
-        Err(EngineError::NotResident) => {
-            let engine = Arc::clone(&registered.engine);
-            let task = ReadTask::range(engine, space, OwnedRange::copy(range), direction, at);
-            Err(TxnError::NotResident(Box::new(task)))
-        }
-        other => Ok(other?),
-    }
 }

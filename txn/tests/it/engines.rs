@@ -36,6 +36,13 @@ pub fn in_memory() -> DiskEngine {
     engine
 }
 
+impl Eager {
+    /// Empties the cache, and returns the number of its keys.
+    pub fn evict_all(&self) -> usize {
+        self.resident.as_ref().map_or(0, |resident| std::mem::take(&mut *resident.lock().unwrap()).len())
+    }
+}
+
 impl Habits for Eager {
     fn fetch(&self, _space: SpaceId, touched: Touched<'_>) {
         if let (Some(resident), Touched::Key(key) | Touched::Row(key)) = (&self.resident, touched) {

@@ -9,6 +9,7 @@ mod extension;
 mod frozen;
 mod histories;
 mod locking;
+mod misses;
 mod model;
 mod overlay;
 #[cfg(feature = "policies")]

@@ -123,13 +123,15 @@ pub(crate) async fn record_new_spaces(
 /// Returns whether the table has committed rows.
 async fn has_committed_rows(backend: &mut Backend, table: &Table, deadline: Option<Instant>) -> Result<bool, Failure> {
     loop {
-        let first = backend.core.with_shard(|shard| {
+        let first = backend.with_txn(|shard, own| {
             let mut txn = shard.begin(Isolation::ReadCommitted, Access::ReadWrite)?;
             shard.begin_statement(&mut txn)?;
+            txn.swap_misses(own);
             let first = match shard.scan(&txn, table.space, KeyRange::ALL, Direction::Forward) {
                 Ok(mut cursor) => cursor.next().map(|entry| entry.is_some()),
                 Err(error) => Err(error),
             };
+            txn.swap_misses(own);
             shard.abort(txn);
             first
         });
