@@ -10,22 +10,44 @@ const FIRST_PARTS: &str =
 const SECOND_PARTS: &str = "αιν αιρ αρκ βαρ βολ διαθ εκθ ενδ ενθ ευθ ευρ καθ νετ πον πυρ ραθ ροθ ρον συν συνδ συνθ \
                             ταθ τιθ υπερθ φορ χωρ ωφελ";
 
+/// A root that is in none of the stemmer's exception lists.
+const PLAIN_ROOT: &str = "ξξξ";
+
 /// Returns a word's stem. That of an affected verb keeps the -ετ.
 pub(super) fn stem(stemmer: &Stemmer, word: &str) -> Option<String> {
-    let try_stem = |word: &str| match is_affected(word) {
+    let try_stem = |word: &str| match is_affected(stemmer, word) {
         true => None,
-        // The library also panics if an earlier step reduces a word to such a verb.
         false => std::panic::catch_unwind(|| stemmer.stem(word).into_owned()).ok(),
     };
     try_stem(word).or_else(|| try_stem(word.strip_suffix(['ε', 'έ'])?))
 }
 
-fn is_affected(word: &str) -> bool {
+fn is_affected(stemmer: &Stemmer, word: &str) -> bool {
     let unaccented = |letter: char| {
-        "άέήίόύώ".chars().zip("αεηιουω".chars()).find(|pair| pair.0 == letter).map_or(letter, |pair| pair.1)
+        "άέήίόύώϋΰς".chars().zip("αεηιουωυυσ".chars()).find(|pair| pair.0 == letter).map_or(letter, |pair| pair.1)
     };
     let plain: String = word.to_lowercase().chars().map(unaccented).collect();
-    let Some(root) = plain.strip_suffix("ετε") else { return false };
-    let mut rests = FIRST_PARTS.split(' ').filter_map(|first| root.strip_prefix(first));
-    rests.any(|rest| SECOND_PARTS.split(' ').any(|second| second == rest))
+    let rests = FIRST_PARTS.split(' ').filter_map(|first| plain.strip_prefix(first));
+    let mut endings =
+        rests.flat_map(|rest| SECOND_PARTS.split(' ').filter_map(move |second| rest.strip_prefix(second)));
+    // Earlier steps may remove what follows the -ετε. Only then does step 5c remove it from an ordinary root.
+    endings.any(|ending| ending.starts_with("ετε") && stemmer.stem(&format!("{PLAIN_ROOT}{ending}")) == PLAIN_ROOT)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn exactly_the_words_that_panic_are_recognized() {
+        let stemmer = Stemmer::create(rust_stemmers::Algorithm::Greek);
+        for root in ["αντιθ", "ϋφορ", "δνετ", "γραφ"] {
+            for ending in ["έτε", "ετες", "ετεια", "ετείζω", "ετεησετε", "ετεαμεισμός", "ετερος"]
+            {
+                let word = format!("{root}{ending}");
+                let panics = std::panic::catch_unwind(|| drop(stemmer.stem(&word))).is_err();
+                assert_eq!(is_affected(&stemmer, &word), panics, "{word}");
+            }
+        }
+    }
 }
