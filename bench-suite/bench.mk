@@ -4,6 +4,7 @@
 help::
 	@echo
 	@echo "Benchmarks (bench-suite/README.md; pass arguments in OPTIONS)"
+	@echo "  figures PG_BIN=DIR            measure and rewrite docs/performance.md (resumable; about 70 minutes)"
 	@echo "  bench-quick, bench-full       run the main benchmarks and write an HTML report (minutes; hours)"
 	@echo "  bench-micro [BENCH=tree]      run the criterion benchmarks: $(MICRO_BENCHES)"
 	@echo "  bench-pgbench, bench-tpcc     compare transactions with PostgreSQL"
@@ -73,12 +74,14 @@ bench-keyvalue: bench-build bench-peers
 	CAIRN_BIN=$(CAIRN) $(PEERS) keyvalue $(OPTIONS)
 
 # The program finds the library under the name that the packages give it.
-bench-library: tools
+bench-library-build: tools
 	@scripts/install-tools sqlite
 	cargo build --release -p cairn -p cairn-c
 	ln -sf $(LIBRARY) $(dir $(CAIRN))libcairn.so
 	gcc -O2 -Wall -Wextra -pthread -Ibindings/c/include bench-suite/library/main.c -o $(dir $(CAIRN))bench-library \
 		-L$(dir $(CAIRN)) -Wl,-rpath,'$$ORIGIN' -lcairn -lsqlite3
+
+bench-library: bench-library-build
 	PG_BIN=$(or $(PG_BIN),/usr/lib/postgresql/15/bin) $(dir $(CAIRN))bench-library $(OPTIONS)
 
 bench-log: bench-build
@@ -135,6 +138,13 @@ bench-quick: bench-build bench-peers $(CARGO_TARGET_DIR)/tpch-0.01/lineitem
 bench-full: bench-build bench-peers $(CARGO_TARGET_DIR)/tpch-1/lineitem
 	@CAIRN_BIN=$(CAIRN) scripts/bench full bench-suite/results
 
+# Unlike bench-build, this measures the server of `make run`. The wheel and the WebAssembly package come from dist/.
+figures: test-tools bench-tools bindings bench-library-build bench-peers
+	@scripts/install-tools tpcds
+	cargo test --release --workspace --test e2e --test it --no-run
+	cargo build --release -p cairn -p cairn-bench-suite
+	python3 -B bench-suite/figures $(OPTIONS)
+
 # Builds the separate workspace that links the competing libraries.
 bench-peers:
 	cargo build --release --manifest-path bench-suite/peers/Cargo.toml
@@ -148,4 +158,4 @@ bench-pgbench: bench-build
 .PHONY: help bench-tools bench-build bench-micro bench-engines bench-engine bench-keyvalue bench-library bench-log
 .PHONY: bench-tpcc bench-app bench-everyday bench-tpch bench-baked bench-tpcds bench-clickbench bench-recovery
 .PHONY: workbench experiment paper bench-quick bench-full bench-peers bench-index bench-pgbench
-.PHONY: bench-forum bench-parcels bench-sysbench bench-cold bench-vectors
+.PHONY: bench-forum bench-parcels bench-sysbench bench-cold bench-vectors bench-library-build figures

@@ -181,6 +181,13 @@ enum Command {
         /// Markdown document. Result paths are relative to its directory.
         document: PathBuf,
     },
+    /// Prints line plots as one SVG image.
+    Plot {
+        /// JSON file with a list of the plots of `report::svg`.
+        file: PathBuf,
+        /// Lines of text below the plots.
+        caption: Vec<String>,
+    },
     /// Compares two results of the same workload.
     Compare {
         /// Earlier result file.
@@ -299,6 +306,13 @@ fn run(command: Command) -> Result<(), BenchError> {
             let text = std::fs::read_to_string(&document).map_err(BenchError::io("read", &document))?;
             let root = document.parent().unwrap_or(Path::new("."));
             std::fs::write(&document, report::refresh(&text, root)?).map_err(BenchError::io("write", &document))
+        }
+        Command::Plot { file, caption } => {
+            let text = std::fs::read_to_string(&file).map_err(BenchError::io("read", &file))?;
+            let plots: Vec<report::svg::Plot> = serde_json::from_str(&text)
+                .map_err(|source| BenchError::Result { file: file.display().to_string(), source })?;
+            print!("{}", report::svg::figure(&plots, &caption));
+            Ok(())
         }
         Command::Compare { old, new } => {
             print!("{}", compare::text(&compare::compare(&Run::load(&old)?, &Run::load(&new)?)));

@@ -2,6 +2,8 @@
 
 use std::fmt::Write;
 
+use serde::Deserialize;
+
 use super::figures::number;
 use crate::stats;
 
@@ -29,6 +31,7 @@ pub(super) fn colour(subject: usize) -> &'static str {
 }
 
 /// One line of a plot. It connects medians, and whiskers span the samples.
+#[derive(Deserialize)]
 pub struct Line {
     /// The text in the legend.
     pub name: String,
@@ -37,6 +40,7 @@ pub struct Line {
 }
 
 /// A line plot.
+#[derive(Deserialize)]
 pub struct Plot {
     /// The quantity on the y axis.
     pub title: String,

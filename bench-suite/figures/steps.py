@@ -1,0 +1,113 @@
+"""The commands behind the figures of docs/performance.md.
+
+Each is run by bash in the repository's root. `{FULL|TINY}` is a published size and the size for `--tiny`. $OUT is the
+step's directory, and $DATA a temporary one. The durations are estimates for two idle CPUs.
+"""
+
+from typing import NamedTuple
+
+
+class Step(NamedTuple):
+    minutes: float
+    command: str
+    is_default: bool = True
+
+
+def suite(minutes: float, arguments: str, program: str = "$SUITE") -> Step:
+    """Runs a benchmark that writes a result file."""
+    return Step(minutes, f"{program} {arguments} --again {{1|0}} --results $OUT")
+
+
+def scenario(minutes: float, name: str, arguments: str = "") -> Step:
+    return Step(minutes, f"$SUITE {name} $CAIRN_BIN {arguments}")
+
+
+def scale(minutes: float, layout: str, shards: str) -> Step:
+    sample = "{--seconds 3|--transactions 5 --clients 4}"
+    return scenario(minutes, "scale", f"--layout {layout} --shards {shards} --crossing 0,10 {sample}")
+
+
+def test(minutes: float, name: str, variables: str = "", program: str = "$E2E") -> Step:
+    return Step(minutes, f"cd tests && {variables} {program} --include-ignored --nocapture --test-threads 1 {name}")
+
+
+def with_tpch(factor: float, step: Step) -> Step:
+    return step._replace(command=f"$SUITE tpch-data $DATA --scale {{{factor}|0.01}} && {step.command}")
+
+
+ANALYTICS = "--subjects memtx,postgres,duckdb --rounds {4|1}"
+APPLICATION = "--scale {1|0.002} --millis {50|1} --rounds {3|1}"
+PAPERS = "art lsm-compaction group-commit hybrid-indexes concurrency-control"
+
+STEPS = {
+    "pgbench": suite(4, "pgbench --modes prepared --count false {--seconds 2|--seconds 1 --rounds 1 --scale 1}"),
+    "tpcc": suite(
+        4,
+        "tpcc --subjects memtx,postgres-read-committed,postgres-serializable --seconds {5|1} --warm-up {8|1} "
+        "{|--rounds 1 --warehouses 1 --customers 30 --items 1000}",
+    ),
+    "keyvalue": suite(1.5, "keyvalue --workloads get,put,bank --clients 8 --millis {1000|50 --rows 1000}", "$PEERS"),
+    "app": suite(2, f"app --subjects memtx,postgres {APPLICATION}"),
+    "app-small": suite(0.5, "app --subjects memtx,postgres --scale {0.1|0.002} --millis {50|1}"),
+    "forum": suite(3, f"forum {APPLICATION}"),
+    "parcels": suite(2, f"parcels --subjects memtx,postgres {APPLICATION}"),
+    "sysbench": suite(2, "sysbench --seconds {2|1 --rounds 1 --rows 1000}"),
+    "vectors": suite(1.5, "vectors --subjects memtx,postgres --rows {50000|300}"),
+    "tpch": with_tpch(1, suite(5, f"tpch --data $DATA {ANALYTICS}")),
+    "everyday": suite(2, "everyday --subjects memtx,duckdb --rounds {4|1} --scale {0.5|0.01}"),
+    "tpcds": Step(
+        2.5,
+        "$TOOLS/tpcds-python/bin/python bench-suite/src/tpcds/data.py $DATA {0.1|0.01} && "
+        "$SUITE tpcds --data $DATA --subjects memtx,postgres --rounds 1 --seconds 20 --again 0 --results $OUT",
+    ),
+    "beside": with_tpch(0.2, suite(1.5, "beside --data $DATA --subjects memtx --seconds {3|1 --rounds 1 --scale 1}")),
+    "interference": scenario(1.5, "measure-interference", "--rows {2000000|1000}"),
+    "cluster": scenario(2, "measure-cluster", "{20|1} --seconds {3|1}"),
+    "syncs": scenario(0.3, "count-syncs"),
+    "joining": scenario(1, "measure-joining", "{1|0}"),
+    "data-centres": test(1.5, "data_centres::two_data_centres data_centres::three_data_centres"),
+    "subscription": Step(0.5, "SCALE={10|1} TRANSACTIONS={5000|50} scripts/subscription-rates $CAIRN_BIN"),
+    "streams": Step(
+        1.5, "ROWS={5000000|1000} MESSAGES={500000|5000} scripts/stream-costs $CAIRN_BIN $TOOLS/python/bin/python"
+    ),
+    "slot": scenario(4, "count-instructions", "--slot"),
+    "reader-cores": scenario(0.7, "measure-cores", "{3|1} --clients 32 --threads 2"),
+    "cores": scale(1.3, "cores", "{1,2,4,8|1,4}"),
+    "machines": scale(2, "machines", "{1,2,4,8|1,4}"),
+    "cores-ledger": scale(0.4, "cores --ledger", "4"),
+    "machines-ledger": scale(0.6, "machines --ledger", "4"),
+    "replicated-cores": scale(1, "replicated-cores", "4"),
+    "distributed": test(
+        4, "distributed_queries::measurements::", "CAIRN_TPCH_PERMILLE={500|10} CAIRN_ROUNDS={3|1 CAIRN_ROWS=20000}"
+    ),
+    "compute": test(0.5, "routines_run_on_the_compute_instance", "CAIRN_CALLS={1000|50}"),
+    "messages": test(1.5, "size::{hundreds|sixteen}", program="$SIMULATOR_TESTS"),
+    "moves": scenario(1.2, "measure-moves", "{10|1}"),
+    "recovery": suite(2, "recovery --rounds 1 --megabytes {250|1}"),
+    "recovery-large": suite(2.5, "recovery --rounds 1 --states image --subjects memtx,postgres --megabytes {2000|2}"),
+    "baked": with_tpch(0.1, Step(0.7, "$TOOLS/bench-python/bin/python bench-suite/src/tpch/baked.py $CAIRN_BIN $DATA")),
+    "library": Step(0.7, "$BENCH_LIBRARY {5 300|1 20}"),
+    "python": Step(
+        0.2,
+        "python3 -m zipfile -e $DIST/cairn_embedded-*.whl $DATA && "
+        "PYTHONPATH=$DATA python3 bench-suite/library/calls.py",
+    ),
+    "wasm": Step(1, "scripts/wasm test $DIST measure"),
+    "plugins": scenario(0.9, "measure-plugins"),
+    "redis": scenario(2.5, "measure-redis"),
+    "cql": test(0.5, "cql::measure_the_cpu_time_of_an_insert", "CAIRN_ROWS={1000|10}"),
+    "log": suite(0.7, "log --writers 1,64 --bytes 300,4096 {--rounds 6|--rounds 1 --millis 20}"),
+    "index": suite(1.5, "index --keys dense,sparse,composite --counted-keys 0 --rounds 1 {|--counts 1000}", "$PEERS"),
+    "vinyl": suite(1, "engines --using vinyl --counted-rows 0 --seconds 0 {|--rows 1000 --operations 1000}"),
+    # These need a checkout of ClickBench, another build, or much time and disk space.
+    "clickbench": Step(
+        4, f"$SUITE clickbench --definition $CLICKBENCH {ANALYTICS} {{|--rows 1000}} --results $OUT", is_default=False
+    ),
+    "papers": Step(15, f"for name in {PAPERS}; do make paper NAME=$name; done", is_default=False),
+    "tpch-10": Step(
+        60,
+        "$SUITE tpch-data $DATA/tpch-1 --scale {1|0.01} && $SUITE tpch-data $DATA/tpch-10 --scale {10|0.02} && "
+        "$SUITE measure-scales $CAIRN_BIN $DATA {4|1}",
+        is_default=False,
+    ),
+}

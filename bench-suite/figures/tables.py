@@ -1,0 +1,382 @@
+"""Generators of the marked blocks. Each has its block's name, and its parameters name the steps that it reads."""
+
+import json
+from collections.abc import Callable, Iterable
+from statistics import geometric_mean, median
+
+from output import NoFigure, Output
+
+BLOCKS: dict[str, Callable[..., str]] = {}
+MEMTX, VINYL, POSTGRES = "cairn memtx", "cairn vinyl", "postgres"
+PLACEMENTS = ["0 % crossing", "10 % crossing", "random shard"]
+Row = list[str | float]
+
+
+def block(function: Callable[..., str]) -> Callable[..., str]:
+    BLOCKS[function.__name__] = function
+    return function
+
+
+def number(value: float) -> str:
+    return f"{value:,.0f}" if value >= 100 else f"{value:.1f}" if value >= 10 else f"{value:.2f}"
+
+
+def table(header: str, rows: Iterable[Row]) -> str:
+    lines = [" | ".join(cell if isinstance(cell, str) else number(cell) for cell in row) for row in rows]
+    return "\n".join([f"| {header} |", "|---" * len(header.split("|")) + "|", *(f"| {line} |" for line in lines)])
+
+
+def times(run: Output, ours: str, peer: str) -> dict[str, tuple[list[float], list[float]]]:
+    """Returns both subjects' samples of each query. A failed query must not improve a mean by its absence."""
+    own, theirs = run.samples(ours, "ms"), run.samples(peer, "ms")
+    if not own or own.keys() != theirs.keys():
+        raise NoFigure(f"in step {run.name}, {ours} and {peer} did not finish the same queries")
+    return {case: (own[case], theirs[case]) for case in own}
+
+
+def ratios(run: Output, ours: str, peer: str, figure: Callable[[list[float]], float] = median) -> dict[str, float]:
+    return {case: figure(own) / figure(theirs) for case, (own, theirs) in times(run, ours, peer).items()}
+
+
+def total(run: Output, subject: str) -> str:
+    return number(sum(min(samples) for _, samples in times(run, MEMTX, subject).values()) / 1000) + " s"
+
+
+def totals(run: Output) -> str:
+    return f"{total(run, MEMTX)} on memtx, {total(run, POSTGRES)} on PostgreSQL and {total(run, 'duckdb')} on DuckDB"
+
+
+def capacities(run: Output, placement: str) -> dict[str, tuple[float, float]]:
+    """Returns the capacity relative to one node and to separate databases, by the number of shards."""
+    rows = run.find(rf"^\|# \| +{placement} \|# \|# \|# \|#")
+    return {shards: (float(plain), float(ideal)) for shards, _, _, plain, ideal in rows}
+
+
+def capacity_plot(run: Output) -> dict[str, object]:
+    local = capacities(run, PLACEMENTS[0])
+    lines = {name: {shards: pair[0] for shards, pair in capacities(run, name).items()} for name in PLACEMENTS}
+    lines["separate databases"] = {shards: plain / ideal for shards, (plain, ideal) in local.items()}
+    return {
+        "title": "capacity relative to one unsharded node",
+        "subtitle": f"shards on {run.name}",
+        "x_label": "shards",
+        "categories": list(local),
+        "lines": [
+            {"name": name, "points": [(list(local).index(shards), [value]) for shards, value in line.items()]}
+            for name, line in lines.items()
+        ],
+    }
+
+
+@block
+def headlines(pgbench: Output, app: Output, tpch: Output) -> str:
+    def rates(script: str) -> Row:
+        return [number(pgbench.median(name, "tps", f"{script} prepared 8")) + " tps" for name in (MEMTX, POSTGRES)]
+
+    shop = ratios(app, MEMTX, POSTGRES).values()
+    rows: list[Row] = [
+        ["pgbench `select-only`, 8 clients", *rates("select-only")],
+        ["pgbench `tpcb-like`, 8 clients, durable commits", *rates("tpcb-like")],
+        [f"{len(shop)} ORM-style statements, relative time (geometric mean)", geometric_mean(shop), "1"],
+        ["TPC-H, scale factor 1, all 22 queries", total(tpch, MEMTX), total(tpch, POSTGRES)],
+    ]
+    return table("Workload | Cairn | PostgreSQL 18", rows)
+
+
+@block
+def environment(tpch: Output, keyvalue: Output) -> str:
+    machine = tpch.result["machine"]
+    versions = {peer["name"]: peer["version"] for run in (tpch, keyvalue) for peer in run.result["subjects"]}
+    peers = "; ".join(f"{name}: {versions[name]}" for name in (POSTGRES, "duckdb", "redis", "sqlite WAL"))
+    return (
+        f"The server is the release build of `{machine['commit'][:8]}`, on {machine['processors']} CPUs "
+        f"({machine['cpu']}) with {machine['memory_bytes'] / 2**30:.0f} GiB of RAM. The peers are {peers}."
+    )
+
+
+@block
+def pgbench(pgbench: Output) -> str:
+    """`bench-suite figures` fills the inner markers."""
+    ours, theirs = (number(pgbench.median(name, "flushes", "tpcb-like prepared 32")) for name in (MEMTX, POSTGRES))
+    assert pgbench.result_file
+    return (
+        f"<!-- figures: ../bench-suite/results/{pgbench.result_file.name} tps -->\n<!-- end of figures -->\n\n"
+        f"With 32 clients on `tpcb-like`, memtx needs {ours} disk flushes per commit and PostgreSQL {theirs}."
+    )
+
+
+@block
+def tpcc(tpcc: Output) -> str:
+    subjects = MEMTX, "postgres-read-committed", "postgres-serializable"
+    return table(
+        "Clients | memtx, SERIALIZABLE | PostgreSQL, READ COMMITTED | PostgreSQL, SERIALIZABLE",
+        ([clients, *(tpcc.median(name, "tpmC", f".* {clients}") for name in subjects)] for clients in ("8", "32")),
+    )
+
+
+@block
+def keyvalue(keyvalue: Output) -> str:
+    subjects = {MEMTX: "memtx", VINYL: "vinyl", POSTGRES: "PostgreSQL", "redis": "Redis", "sqlite WAL": "SQLite"}
+    if keyvalue.samples("tarantool", "ops/s"):
+        subjects["tarantool"] = "Tarantool"
+    cases = {"Read one row": "get 8", "Update one row": "put 8", "Transfer between two rows": "bank 8"}
+    return table(
+        " | ".join(["Workload", *subjects.values()]),
+        ([label, *(keyvalue.median(name, "ops/s", case) for name in subjects)] for label, case in cases.items()),
+    )
+
+
+@block
+def applications(app: Output, app_small: Output, forum: Output, parcels: Output) -> str:
+    def row(label: str, run: Output, engine: str = MEMTX) -> Row:
+        found = ratios(run, engine, POSTGRES)
+        slowest = sorted(found, key=found.__getitem__, reverse=True)[:2]
+        memory = number(run.median(engine, "MiB") / run.median(POSTGRES, "MiB")) if run in (forum, parcels) else ""
+        return [label, geometric_mean(found.values()), "; ".join(f"{s}: {number(found[s])}" for s in slowest), memory]
+
+    rows = [row("Shop", app), row("Shop, a tenth of the rows", app_small), row("Forum", forum)]
+    rows += [row("Forum, vinyl", forum, VINYL), row("Parcels", parcels)]
+    return table("Cairn / PostgreSQL | Time, geometric mean | Slowest steps | Resident memory / database size", rows)
+
+
+@block
+def sysbench(sysbench: Output) -> str:
+    base = {script: median(samples) for script, samples in sysbench.samples(POSTGRES, "tps").items()}
+    rows: list[Row] = [
+        [engine, *(sysbench.median(f"cairn {engine}", "tps", script) / rate for script, rate in base.items())]
+        for engine in ("memtx", "vinyl")
+    ]
+    retries = number(sysbench.median(MEMTX, "retries", "oltp_read_write"))
+    header = " | ".join(["Rate / PostgreSQL's", *(f"`{script}`" for script in base)])
+    return f"{table(header, rows)}\n\nIn `oltp_read_write`, memtx has {retries} retries per transaction."
+
+
+@block
+def vectors(vectors: Output) -> str:
+    subjects = {"memtx": MEMTX, "pgvector, HNSW": POSTGRES}
+    return table(
+        "50,000 vectors | Index build, s | Query, ms | Recall",
+        ([label, *(vectors.median(name, m) for m in ("build s", "ms", "recall"))] for label, name in subjects.items()),
+    )
+
+
+@block
+def analytics(tpch: Output, everyday: Output) -> str:
+    best, first = (ratios(everyday, MEMTX, "duckdb", figure).values() for figure in (min, lambda samples: samples[0]))
+    return (
+        f"TPC-H at scale factor 1 takes {totals(tpch)}.\n\nOn {len(best)} everyday queries over its data, memtx takes "
+        f"**{number(geometric_mean(best))} times as long as DuckDB** (geometric mean). The worst ratio is "
+        f"{number(max(best))}, or {number(max(first))} in the first round."
+    )
+
+
+@block
+def tpcds(tpcds: Output) -> str:
+    equal, answered = (len(tpcds.samples(name, "wrong rows")) for name in (MEMTX, POSTGRES))
+    return (
+        f"At scale factor 0.1, PostgreSQL finishes {answered} of TPC-DS's 99 queries within 20 s each, and Cairn "
+        f"returns the same results for {equal}."
+    )
+
+
+@block
+def clickbench(clickbench: Output) -> str:
+    return f"ClickBench on a million synthetic rows takes {totals(clickbench)}."
+
+
+@block
+def tpch_10(tpch_10: Output) -> str:
+    text = "On vinyl, TPC-H takes {} ms at scale factor 1 and {} ms at 10, with a peak memory of {} GiB."
+    return tpch_10.format(r"^all# ms# ms.*\npeak memory.*:# GiB", text)
+
+
+@block
+def isolation(beside: Output, interference: Output) -> str:
+    def rate(case: str) -> str:
+        tps, p99 = (beside.median(MEMTX, metric, f"pgbench {case}") for metric in ("tps", "p99 us"))
+        return f"{number(tps)} tps (p99 {p99 / 1000:.1f} ms)"
+
+    alone, loaded = (number(beside.median(MEMTX, "report ms", f"report {case}")) for case in ("nothing", "a tenth.*"))
+    return table("Concurrent load | p99, ms | Maximum, ms", interference.find("^(.+?) +99 % below# ms, longest#")) + (
+        f"\n\npgbench reaches {rate('nothing')} alone, and {rate('endless reports')} while two connections repeat nine "
+        f"TPC-H queries at scale factor 0.2. These take {alone} ms alone, and {loaded} ms beside a tenth of that load."
+    )
+
+
+@block
+def replication(cluster: Output, syncs: Output, joining: Output, data_centres: Output) -> str:
+    def per_commit(clients: int) -> str:
+        each = number(median(syncs.numbers(f"^{clients} clients.*:# syncs")))
+        return cluster.format(f"^{clients} clients:# messages", f"{{}} messages in total; {each} syncs per instance")
+
+    ours, theirs = (number(median(cluster.numbers(f"{name}#"))) for name in ("three replicas", "standby"))
+    writes = data_centres.find("the longest write took#(m?s)")
+    longest = max(float(time) / (1000 if unit == "ms" else 1) for time, unit in writes)
+    rows: list[Row] = [
+        ["Idle", cluster.format("^idle: (.*)")],
+        ["Per commit, 1 client", per_commit(1)],
+        ["Per commit, 64 clients", per_commit(64)],
+        ["Writes resume after the leader is killed", cluster.format("^leader killed: (.*)")],
+        ["Writes resume after a planned shutdown", cluster.format("as planned: (.*)")],
+        ["`pgbench -N`, 8 clients", f"{ours} tps; PostgreSQL with one synchronous standby: {theirs}"],
+    ]
+    copy = "A second replica copies {} GB in {} s. The leader runs {} tps before, {} during and {} after the copy."
+    return (
+        f"{table('Three replicas | Result', rows)}\n\n"
+        f"{joining.format('^# GB copied in# s.*:# before,# during.*,#', copy)} "
+        f"With a data centre killed or frozen, the longest write to all shards takes {longest:.1f} s."
+    )
+
+
+@block
+def streams(subscription: Output, streams: Output, slot: Output) -> str:
+    def ratio(phase: str) -> str:
+        ours, theirs = (subscription.numbers(f"^{phase} +to {name}# ms")[0] for name in ("cairn", POSTGRES))
+        return number(theirs / ours)
+
+    rows: list[Row] = [
+        [
+            "First copy of a million rows; catch-up",
+            f"{ratio('first copy')}; {ratio('catch-up')} times PostgreSQL's rate",
+        ],
+        ["Reading 500,000 Kafka messages", streams.format("Kafka has#", "{} of `COPY`'s rate")],
+        ["Streaming a transaction of five million rows", streams.format("grew by#", "the server grows by {} MB")],
+        ["A slot without a consumer", slot.format("idle slot:.*,# of", "{} times the instructions of `tpcb-like`")],
+    ]
+    return table("Change stream | Result", rows)
+
+
+@block
+def capacity(
+    cores: Output, cores_ledger: Output, machines: Output, machines_ledger: Output, replicated_cores: Output
+) -> str:
+    rows: list[Row] = [
+        [f"`{run.name}`", *("{1:.2f}; {0:.2f}".format(*capacities(run, name)["4"]) for name in PLACEMENTS)]
+        for run in (cores, cores_ledger, machines, machines_ledger, replicated_cores)
+    ]
+    header = "Four shards | Each client on one shard | 10 % cross shards | Random shard per block"
+    return f"{table(header, rows)}\n\n![Capacity against the number of shards](capacity.svg)"
+
+
+@block
+def distribution(reader_cores: Output, distributed: Output, compute: Output, messages: Output, moves: Output) -> str:
+    single, each, busiest = distributed.find(r"^total# (\[.*\]): the busiest process uses#")[-1]
+    storage, computing = map(json.loads, compute.find(r"storage instances: (\[.*\]); of the compute instance:#")[-1])
+    seconds = moves.numbers(" in# s:")
+    items = [
+        reader_cores.format("^median:#", "Without shards, two cores have {} times the point read capacity of one."),
+        f"For TPC-H at scale factor 0.5 on four replica sets, the busiest process uses {busiest} of a single node's "
+        f"CPU time, and all five together {sum(json.loads(each)) / float(single):.1f} times.",
+        distributed.format(
+            "process has#%", "In a join of two million-row tables off their keys, it has {} % of the total."
+        ),
+        f"Beside a compute instance, storage has {100 * sum(storage) / (sum(storage) + computing):.0f} % of the CPU "
+        "time of a routine with 20,000 loop steps, one read and one write.",
+        messages.format(
+            "# shards:# messages per transfer,#",
+            "On {} simulated shards, a transfer between two takes {} messages and an idle instance sends {} per "
+            "second, apart from Raft, membership and the access rule.",
+        ),
+        f"`SET TIER` moves a million rows in {min(seconds):.0f} to {max(seconds):.0f} s. Of 200 transactions per "
+        f"second, {sum(moves.numbers(',# failed')):.0f} fail, "
+        f"and the longest takes {max(moves.numbers('took#')):.0f} ms.",
+    ]
+    return "\n".join(f"- {item}" for item in items)
+
+
+@block
+def recovery(recovery: Output, recovery_large: Output) -> str:
+    def row(run: Output, case: str) -> Row:
+        def cell(name: str, metric: str = "first answer s") -> str:
+            return f"{number(run.median(name, metric, case))} s" if run.samples(name, metric) else ""
+
+        state, megabytes = case.split()
+        label = f"{megabytes} MB in {'a checkpoint' if state == 'image' else 'the log'}"
+        return [label, cell(MEMTX), cell(VINYL), f"{cell(POSTGRES)} ({cell(POSTGRES, 'in memory s')})", cell("redis")]
+
+    rows = [row(run, case) for run in (recovery, recovery_large) for case in run.samples(MEMTX, "first answer s")]
+    return table("Rows | memtx | vinyl | PostgreSQL | Redis", rows)
+
+
+@block
+def baked(baked: Output) -> str:
+    return "\n".join(["At scale factor 0.1:\n", *baked.find(r"^\|.*")])
+
+
+@block
+def library(library: Output, python: Output) -> str:
+    found = library.find(r"^(.+?) +Cairn# +(\w+) # +ratio")
+    rows: list[Row] = [[label, float(ours), f"{peer}: {number(float(theirs))}"] for label, ours, peer, theirs in found]
+    for call in ("point read", "executemany row"):
+        ours, theirs = (python.format(f"^{module}:.* {call}#") for module in ("cairn.sqlite3", "sqlite3"))
+        rows.append([f"Python, CPU µs per {call}", ours, f"sqlite3: {theirs}"])
+    return table("Workload | Cairn | Peer", rows)
+
+
+@block
+def wasm(wasm: Output) -> str:
+    labels = dict.fromkeys(label for label, _ in wasm.find("^  (.+):#$"))
+    return table("Measure | Cairn | PGlite", ([label, *wasm.find(f"^  {label}:#$")] for label in labels))
+
+
+@block
+def plugins(plugins: Output) -> str:
+    return (
+        f"A component reads a row by key in {plugins.format(':# us from a component')} µs, and PL/pgSQL in "
+        f"{plugins.format(':# us from PL')} µs. While a component loops, allocates, recurses or traps, another "
+        f"client's longest read takes {max(plugins.numbers('read took#')):.0f} ms."
+    )
+
+
+@block
+def redis(redis: Output) -> str:
+    tests = "-t set", "-t get", "-t mset", "-t lpush", "-t zadd", "lrange range 0 599"
+    rows: list[Row] = [
+        [label, *(redis.format(f"-P {depth} {test},.*ratio#") for test in tests), redis.format(f"^-P {depth}:.*mean#")]
+        for label, depth in (("Single commands", 1), ("Pipelines of 16", 16))
+    ]
+    small, large = (redis.numbers(f"^{members} members.*Cairn#") for members in (10_000, 100_000))
+    memory = ", ".join(f"{ratio} per {shape}" for shape, ratio in redis.find("^(.*), bytes:.*ratio#"))
+    limited = "Writing 200 MB under `maxmemory 20mb` grows Cairn by {} MB and Redis by {}."
+    header = (
+        "Server CPU time over Redis's | `SET` | `GET` | `MSET` | `LPUSH` | `ZADD` | `LRANGE` of 600 | Geometric mean"
+    )
+    return (
+        f"{table(header, rows)}\n\n`ZRANK`, `ZRANGE`, `LINDEX`, `RENAME` and `UNLINK` take at most "
+        f"{max(b / a for a, b in zip(small, large)):.1f} times as long with 100,000 members as with 10,000. "
+        f"Relative to Redis, memory is {memory}. {redis.format('20mb, MB: Cairn#, Redis#', limited)}"
+    )
+
+
+@block
+def cql(cql: Output) -> str:
+    return table("Client | CPU time, µs", cql.find("([CS]QL, .*): median#"))
+
+
+@block
+def components(log: Output, index: Output, vinyl: Output) -> str:
+    def lookup(tree: str, keys: str) -> str:
+        if (tree, keys) == ("congee", "composite"):
+            return "unsupported"
+        size = "nodes, bytes per key" if tree == "memtx tree" else "bytes per key"
+        return "{:,.0f} ns, {:.0f} B".format(*(index.median(tree, metric, f"{keys} .*") for metric in ("get ns", size)))
+
+    columns = ("wal io_uring", "commits/s"), ("bare loop", "commits/s"), ("wal io_uring", "p50 us")
+    commits = table(
+        "Record bytes | Writers | WAL, commits/s | Bare loop | WAL, p50 µs",
+        (
+            [*case.split(), *(log.median(*column, case) for column in columns)]
+            for case in ("300 1", "300 64", "4096 64")
+        ),
+    )
+    trees = "memtx tree", "congee", "masstree", "std BTreeMap"
+    kinds = {"Sequential, 8 bytes": "dense", "Random, 8 bytes": "sparse", "Composite, 24 bytes": "composite"}
+    lookups = table(
+        "Keys | memtx | congee | Masstree | `BTreeMap`",
+        ([label, *(lookup(tree, keys) for tree in trees)] for label, keys in kinds.items()),
+    )
+    micros = [
+        vinyl.median(name, metric) / 1000 for name in ("vinyl", "bare RocksDB") for metric in ("put ns", "get ns")
+    ]
+    text = "A vinyl write takes {:.1f} µs and a read {:.1f}, against {:.1f} and {:.1f} for RocksDB without versions."
+    return f"{commits}\n\n{lookups}\n\n{text.format(*micros)}"
