@@ -11,9 +11,6 @@ use cairn_sim::run::{CLUSTER_STEPS, STEPS};
 /// Serializes the tests, because a bug is enabled for the whole process.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
-/// Number of seeds per batch. The search stops after the first batch with a failure.
-const SEEDS_AT_ONCE: usize = 20;
-
 /// A bug that was caught.
 struct Caught {
     fault: Fault,
@@ -87,14 +84,12 @@ fn catch(fault: Fault, cluster: bool) -> Result<Caught, Fault> {
     let steps = if cluster { CLUSTER_STEPS } else { STEPS };
     switch(Some(fault));
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
-    for first in (0..SEEDS_MAX).step_by(SEEDS_AT_ONCE) {
-        let seeds = first..first + SEEDS_AT_ONCE as u64;
-        let report = campaign(&Campaign { seeds, steps, go_on: true, threads, cluster }, &|_| {});
-        if let Some((seed, failure)) = report.failures.first_key_value() {
-            let (check, seeds) = (failure.violation.check, seed + 1);
-            println!("{fault:?}: {check} after {seeds} seeds");
-            return Ok(Caught { fault, check, seeds });
-        }
+    // The seeds start in order and every started one finishes, so the report has the lowest seed that fails.
+    let report = campaign(&Campaign { seeds: 0..SEEDS_MAX, steps, go_on: false, threads, cluster }, &|_| {});
+    if let Some((seed, failure)) = report.failures.first_key_value() {
+        let (check, seeds) = (failure.violation.check, seed + 1);
+        println!("{fault:?}: {check} after {seeds} seeds");
+        return Ok(Caught { fault, check, seeds });
     }
     println!("{fault:?}: not detected");
     Err(fault)
