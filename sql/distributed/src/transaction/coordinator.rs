@@ -106,7 +106,10 @@ async fn commit_in_two_phases(
         return end_committed(backend, client).await;
     }
     let commit = TwoPhaseCommit::begin(&backend.core, parts, true).await?;
-    match can_prepare {
+    // During an upgrade, a recovered part of the catalog shard has no timestamp. A replication slot would then deliver
+    // each shard's changes as a separate transaction.
+    let needs_timestamp = !backend.core.every_instance_coordinates() && backend.core.slots().sources.exist();
+    match can_prepare && !needs_timestamp {
         true => commit.commit_with_catalog_part(backend, client).await,
         false => commit.commit_catalog_part_last(backend, client).await,
     }
