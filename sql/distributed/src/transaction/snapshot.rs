@@ -185,6 +185,13 @@ pub async fn begin_distributed_read(
         let is_stale = backend.accesses_remote_tables(prepared) && !is_plan_current(backend, prepared);
         return if is_stale { Err(rows_moved_error(prepared).into()) } else { Ok(()) };
     }
+    // After a handover, the statement has locked its tables at a newer snapshot. A new table would appear empty.
+    if backend.remote_state.get().snapshot_mode == SnapshotMode::HandedOver
+        && let Some(snapshot) = backend.remote_state.get().snapshot()
+        && prepared.tables().iter().any(|used| snapshot.predates_creation_of(used.table))
+    {
+        return Err(serialization_failure("could not serialize access due to concurrent update").into());
+    }
     let runs_others = prepared.calls_procedures() || modify::fires_triggers(backend, prepared);
     let others_follow = !alone || backend.in_block() || runs_others;
     if others_follow || backend.remote_state.get().has_snapshot || backend.accesses_remote_tables(prepared) {

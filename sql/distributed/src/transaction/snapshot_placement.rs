@@ -102,6 +102,11 @@ impl DistributedSnapshot {
         self.time.at < table.rewritten_at && (self.first_catalog.is_some() || !is_late())
     }
 
+    /// Returns whether another transaction has created a table after the snapshot.
+    pub(crate) fn predates_creation_of(&self, table: Oid) -> bool {
+        self.catalog().table(table).is_none() && self.database.catalog().table(table).is_some()
+    }
+
     /// Returns whether the snapshot finds rows of this table on this replica set.
     pub(crate) fn reads(&self, database: Oid, table: Oid, set: &Arc<str>) -> bool {
         let catalog = self.catalog();
