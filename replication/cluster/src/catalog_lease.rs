@@ -208,6 +208,7 @@ pub(crate) fn grant(replica: &Rc<Replica>, core: &Rc<Core>, raft_lease: Lease, t
     server.watch_copy_records(Box::new(move || {
         watched.upgrade().and_then(|own| outdated_member(&own, &own.catalog_lease.reads_copy_records))
     }));
+    server.expect_release_reports();
     let leader = Rc::new(CatalogLeader { replica: replica.clone(), core: Rc::downgrade(core), raft_lease, server });
     tokio::task::spawn_local(async move {
         tokio::select! {

@@ -74,6 +74,8 @@ pub(crate) struct Uncommitted {
 pub(crate) struct CurrentEdit {
     /// See [`Edit::spare_ancestors`].
     pub(crate) spares_ancestors: bool,
+    /// Whether it does so on a server with shards.
+    pub(crate) has_shards: bool,
     /// The tables whose changes are compatible, and the other objects whose changes do not affect their dependents.
     pub(crate) compatible: Vec<Oid>,
     /// Those of them whose changes are additive.
@@ -101,7 +103,7 @@ impl Uncommitted {
             Kind::Schema | Kind::Collation | Kind::Extension => self.edit.compatible.contains(&oid),
             _ => false,
         };
-        self.assumes_no_shards |= self.edit.spares_ancestors && is_beside_dependents;
+        self.assumes_no_shards |= self.edit.spares_ancestors && !self.edit.has_shards && is_beside_dependents;
         self.renames_schema |= kind == Kind::Schema && self.edit.compatible.contains(&oid);
         self.edit.written.push(written);
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cairn_base::{EngineCode, SpaceId, Timestamp};
 use cairn_sql_types::TypeId;
 use cairn_sql_types::user::UserType;
-use cairn_txn::{KeyRange, Lock, LockMode, Shard, SpaceOptions, Txn, Wait};
+use cairn_txn::{KeyRange, Lock, LockMode, Shard, SpaceOptions, TableLockMode, Txn, Wait};
 
 use crate::acl::Kind as AclKind;
 use crate::changes::{CurrentEdit, Impact, RowId, Uncommitted};
@@ -16,7 +16,7 @@ use crate::error::CatalogError;
 use crate::extension::{Extension, StoredExtension};
 use crate::functions::OWNER;
 use crate::object_locks::{self, WrittenRow};
-use crate::partition::locks::list_key;
+use crate::partition::locks::{is_used_by_shards, list_key};
 use crate::schema::{Oid, Relation, Schema, Sequence, Table, View};
 use crate::snapshot::Catalog;
 use crate::spaces::{COUNTERS, DDL_LOCK_KEY, FIRST_USER_SPACE, Kind, OBJECTS, engine_options, object_key};
@@ -179,9 +179,11 @@ impl<'a> Edit<'a> {
     }
 
     /// Declares that statements lock the partitions that they reach, so that changing one need not lock its ancestors.
+    /// With shards, this holds only for the tables that [no shard uses](is_used_by_shards).
     #[doc(hidden)]
-    pub fn spare_ancestors(&mut self) {
-        Uncommitted::of(&mut self.catalog).edit.spares_ancestors = true;
+    pub fn spare_ancestors(&mut self, has_shards: bool) {
+        let edit = &mut Uncommitted::of(&mut self.catalog).edit;
+        (edit.spares_ancestors, edit.has_shards) = (true, has_shards);
     }
 
     /// Writes the catalog rows of a partition's ancestors again, for statements that lock only those. They then wait
@@ -189,7 +191,9 @@ impl<'a> Edit<'a> {
     /// parent that gains or loses the partition.
     fn touch_ancestors(&mut self, table: &Table, changes_parent: bool) -> Result<(), CatalogError> {
         let mut ancestors: Vec<Arc<Table>> = self.catalog.ancestors(table).cloned().collect();
-        if Uncommitted::of(&mut self.catalog).edit.spares_ancestors {
+        let CurrentEdit { spares_ancestors, has_shards, .. } = Uncommitted::of(&mut self.catalog).edit;
+        let is_shared = |own: &Table| has_shards && is_used_by_shards(&self.catalog, own);
+        if spares_ancestors && !is_shared(table) && !ancestors.iter().any(|own| is_shared(own)) {
             ancestors.truncate(usize::from(changes_parent));
             if let Some(parent) = ancestors.first().filter(|parent| self.is_compatible(parent.oid)) {
                 self.shard.delete_covered(self.txn, COUNTERS, &list_key(&self.catalog, parent.oid))?;
@@ -203,6 +207,23 @@ impl<'a> Edit<'a> {
     pub fn put_table(&mut self, table: Table) -> Result<Arc<Table>, CatalogError> {
         crate::filenode::record_rewrites(self, &table)?;
         self.put_definition(table)
+    }
+
+    /// Replaces a materialized view whose query has only got new names, if possible without excluding its readers.
+    #[doc(hidden)]
+    pub fn put_query_text(&mut self, table: Table) -> Result<Arc<Table>, CatalogError> {
+        let is_narrow = Uncommitted::of(&mut self.catalog).edit.spares_ancestors;
+        if !is_narrow || table.is_temporary() || is_used_by_shards(&self.catalog, &table) {
+            return self.put_table(table);
+        }
+        let (tag, mode) = (crate::partition::locks::tag(&self.catalog, table.oid), TableLockMode::ShareUpdateExclusive);
+        if let Lock::Queued(ticket) = tag.lock(self.shard, self.txn, mode, Wait::Wait)? {
+            return Err(CatalogError::Queued(ticket));
+        }
+        Uncommitted::of(&mut self.catalog).edit.compatible.push(table.oid);
+        let stored = self.put_table(table);
+        Uncommitted::of(&mut self.catalog).edit.compatible.pop();
+        stored
     }
 
     fn put_definition(&mut self, table: Table) -> Result<Arc<Table>, CatalogError> {

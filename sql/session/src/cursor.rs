@@ -31,6 +31,7 @@ use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate;
 use cairn_sql_exec::transaction::locks;
+use cairn_sql_exec::transaction::partition_locks::lock_before_distributed_snapshot;
 use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_types::memory_quota::{MemoryCharge, MemoryQuota};
 use cairn_sql_types::{Datum, SqlError, SqlState};
@@ -154,6 +155,7 @@ pub(crate) async fn declare_cursor(
     backend.begin_statement()?;
     // Use the query as rebound after locking, because the catalog may have changed during the wait.
     let prepared = locks::lock_statement_tables(backend, prepared.clone(), deadline).await?;
+    lock_before_distributed_snapshot(backend, &prepared, params, deadline).await?;
     if_sharded(snapshot::begin_distributed_read(backend, &prepared, false, deadline)).await?;
     Box::pin(cairn_sql_exec::transaction::timestamps::await_parts_on_tables(backend, &prepared, None, deadline))
         .await?;

@@ -23,6 +23,7 @@ use cairn_sql_exec::execute::{modify, select, stages};
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate;
+use cairn_sql_exec::transaction::partition_locks::lock_before_distributed_snapshot;
 use cairn_sql_exec::transaction::state::{self, TransactionState};
 use cairn_sql_exec::transaction::{explicit_locks, in_doubt, locks};
 use cairn_sql_types::{Datum, SqlError, SqlState};
@@ -202,6 +203,9 @@ async fn run_data_statement(
             needs_shards(follower_reads::begin_statement(backend, &prepared, options.alone, deadline)).await?;
             prepared = revalidate::rebind_if_stale(backend, prepared).await?;
         } else if !(is_autocommit && execute::runs_on_one_shard(backend, &prepared, params)) {
+            if !is_autocommit_read {
+                lock_before_distributed_snapshot(backend, &prepared, params, deadline).await?;
+            }
             if move_cursors::uses_moving_table(&backend.catalog(), &prepared) {
                 Box::pin(snapshot::lock_cursors_first(backend, &prepared, params, deadline)).await?;
             }

@@ -1,5 +1,8 @@
 //! DDL on sharded tables waits only where it would without shards, and the shards keep what their tables need.
 
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
+
 use cairn_tests::{Client, Cluster, Postgres, Server, Tiers, eventually};
 
 use crate::concurrent_ddl::{PLACEMENT, SHARDED};
@@ -212,39 +215,94 @@ fn a_schema_is_not_renamed_under_the_first_distributed_table() {
     cluster.command(&["tier", "hot"]).expect("the tier is new");
     let mut instance = cluster.another(1);
     instance.set_parameter("instance.tier", "hot");
-    cluster.admit(instance);
-    cluster.until("hot/1: 1 copy");
+    // The leader does not know the shard's release at first. DDL must not become serial meanwhile.
+    std::thread::scope(|scope| {
+        let ((_joining, joined), b) = (mpsc::channel::<()>(), &mut b);
+        scope.spawn(move || {
+            while joined.recv_timeout(Duration::from_millis(20)) == Err(RecvTimeoutError::Timeout) {
+                b.ok("begin; create table other (); rollback");
+            }
+        });
+        cluster.admit(instance);
+        cluster.until("hot/1: 1 copy");
+    });
     b.ok(&format!("begin; create table s.t (id int primary key) {HOT}; insert into s.t values (1)"));
     assert_eq!(a.err("commit"), "40001");
     assert_eq!(b.ok("commit; table s.t").value(), "1");
 }
 
 #[test]
-fn local_tables_keep_narrow_locks_beside_shards() {
+fn a_statement_that_waits_for_a_local_partition_sees_the_whole_commit() {
+    /// Fails unless both tables have the writer's new value.
+    const JOIN: &str = "select 1 / count(*) from far join p using (id, n) where n = NEW";
+    const LOCAL: &str = "select 1 / count(*) from p where n = NEW";
     let server = Server::start(&SHARDED);
     let [mut a, mut b, mut observer] = sessions(|| server.connect());
     a.ok(&format!(
-        "create type e as enum ('x'); create table far (id int primary key) {PLACEMENT}; insert into far values (1), (2);
-         create table p (id int primary key) partition by list (id); create table p3 (id int primary key);
-         create table p1 partition of p for values in (1); create table p2 partition of p for values in (2);
-         insert into p values (1), (2)"
+        "create table far (id int primary key, n int) {PLACEMENT}; insert into far values (1, 0); create table near (n int);
+         create table p (id int primary key, n int) partition by list (id); create table p1 partition of p default"
     ));
-    for (first, second) in [
-        ("lock table p1", "update p set id = 2 where id = 2"),
-        ("create index on p1 (id)", "update p set id = 2 where id = 2"),
-        ("table p", "alter table p attach partition p3 for values in (3)"),
-        ("create table n (e e)", "alter type e add value 'y'"),
+    let mut value = 0;
+    for (level, statement) in [
+        ("read committed", JOIN.to_owned()),
+        ("repeatable read", JOIN.to_owned()),
+        ("serializable", JOIN.to_owned()),
+        ("serializable read only", JOIN.to_owned()),
+        ("repeatable read", LOCAL.to_owned()),
+        ("repeatable read", format!("declare c cursor for {JOIN}; fetch c")),
+        ("repeatable read", format!("copy ({JOIN}) to stdout")),
+        ("read committed", format!("copy ({LOCAL}) to stdout")),
+        ("read committed", format!("explain analyze {JOIN}")),
+        ("read committed", format!("create table new as {JOIN}")),
+        ("read committed", format!("create table new as {LOCAL}")),
+        ("read committed", format!("insert into far select 2, ({JOIN})")),
+        ("read committed", format!("update far set n = ({LOCAL})")),
+        ("read committed", format!("with gone as (delete from near) {JOIN}")),
+        ("read committed", format!("do 'begin perform from near; perform ({JOIN}); end'")),
+        (
+            "read committed",
+            format!("do 'declare r record; begin perform from near; for r in {LOCAL} loop end loop; end'"),
+        ),
     ] {
-        a.ok(&format!("begin isolation level read committed; {first}"));
-        b.ok(second);
-        a.ok("commit");
+        for change in ["truncate p1", "lock p1; delete from p1"] {
+            value += 1;
+            a.ok(&format!("begin; {change}; insert into p1 values (1, {value}); update far set n = {value}"));
+            b.ok(&format!("begin isolation level {level}"));
+            b.ask(&statement.replace("NEW", &value.to_string()));
+            observer.until_blocked(b.key);
+            a.ok("commit");
+            assert_eq!(b.outcome(), "ok", "{statement} under {level} after {change}");
+            b.ok("rollback");
+        }
     }
-    // A distributed query must neither skip a rewritten partition nor read its old space.
-    a.ok("begin; truncate p1; insert into p1 values (1)");
-    b.ask("select 1 / (count(*) = 2)::int from far join p using (id)");
-    observer.until_blocked(b.key);
-    a.ok("commit");
-    assert_eq!(b.outcome(), "ok");
+    // A write waits for a new index only when it reaches the partition.
+    for write in ["update p set n = -far.n from far", "insert into p select 2, -n from far"] {
+        a.ok("begin; create index on p1 (n)");
+        b.ask(&format!("begin isolation level read committed; {write}; commit"));
+        observer.until_blocked(b.key);
+        a.ok("commit");
+        assert_eq!(b.outcome(), "ok", "{write}");
+    }
+    assert_eq!(a.ok(&format!("select count(*) from p1 where n = -{value}")).value(), "2");
+    assert_eq!(a.ok("check table p").text(), "");
+}
+
+#[test]
+fn a_table_that_is_newer_than_the_snapshot_does_not_appear_empty() {
+    let server = Server::start(&SHARDED);
+    let mut writer = server.connect();
+    writer.ok(&format!("create table far (id int primary key) {PLACEMENT}; create table old as select 1 n"));
+    // Each session starts on a coordinator, and is handed over to read a local table.
+    let mut readers = [(); 4].map(|()| server.connect());
+    for reader in &mut readers {
+        reader.ok("begin isolation level repeatable read read only");
+        reader.ok("table far");
+    }
+    writer.ok("create table new as select 1 n");
+    assert_eq!(readers[0].ok("table old").value(), "1");
+    for reader in &mut readers {
+        assert_eq!(reader.err("table new"), "40001");
+    }
 }
 
 #[test]

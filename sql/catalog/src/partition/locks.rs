@@ -15,8 +15,7 @@ use cairn_txn::{Conflict, EngineError, Isolation, Lock, Shard, TableLockMode, Ta
 
 use super::{KeyName, Restriction};
 use crate::changes::{compatible_table, has_exclusive_change, is_visible};
-use crate::index_locks::IndexLock;
-use crate::schema::{Oid, Table};
+use crate::schema::{Distribution, Oid, Table};
 use crate::snapshot::Catalog;
 use crate::spaces::{COUNTERS, table_lock_key};
 
@@ -41,14 +40,19 @@ pub fn lock(
     let at = txn.snapshot();
     let keeps_snapshot = compatible_table(catalog, table.oid, at).is_some()
         && (mode != TableLockMode::RowExclusive || table.indexes.iter().all(|index| is_visible(index, at)));
-    let lock = match keeps_snapshot {
+    match keeps_snapshot {
         true => tag(catalog, table.oid).lock_at_snapshot(shard, txn, mode, Wait::Wait),
         false => tag(catalog, table.oid).lock(shard, txn, mode, Wait::Wait),
-    }?;
-    match IndexLock::of(table) {
-        Some(indexes) if lock == Lock::Granted => indexes.request(shard, txn, catalog.home.objects),
-        _ => Ok(lock),
     }
+}
+
+/// Returns whether other coordinators or cross-shard foreign keys may use a table. They take no locks on partitions.
+pub fn is_used_by_shards(catalog: &Catalog, table: &Table) -> bool {
+    let referencing = table.referenced_by.iter().filter_map(|(other, _)| catalog.table(*other));
+    let incoming = referencing.flat_map(|other| &other.foreign_keys).filter(|key| key.target == table.oid);
+    table.is_distributed()
+        || table.distribution == Distribution::Globally
+        || incoming.chain(&table.foreign_keys).any(|key| key.apart)
 }
 
 /// Returns the key that stands for a table's list of partitions in read sets. The counters space has no such row.

@@ -27,6 +27,7 @@ use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::tag::Tag;
 use cairn_sql_exec::transaction::locks;
+use cairn_sql_exec::transaction::partition_locks::lock_before_distributed_snapshot;
 use cairn_sql_short::CopyPlan;
 use cairn_sql_types::casts::coerce_length;
 use cairn_sql_types::kernel::EvalContext;
@@ -54,6 +55,7 @@ pub async fn run_copy(
     backend.begin_statement()?;
     // Use the statement as rebound after locking, because indexes may have changed during the wait.
     let prepared = locks::lock_statement_tables(backend, prepared.clone(), deadline).await?;
+    lock_before_distributed_snapshot(backend, &prepared, params, deadline).await?;
     backend.remote.begin_distributed_read(backend, &prepared, false, deadline).await?;
     if backend.core.has_remote_tiers() {
         backend.remote.prepare_write_capture(backend, &prepared);

@@ -168,11 +168,11 @@ async fn try_catalog_changes(
     let mut all = ChangeResult::default();
     for change in changes {
         let (changed, tasks) = try_catalog_change(backend, temporary, |ddl| {
-            if let Some(Binding { plan, .. }) = binding {
+            if let Some(Binding { plan, has_shards, .. }) = binding {
                 ddl.edit.set_compatible(&plan.compatible, &plan.additive);
                 // The plan decides, even if the server has received shards since.
                 if plan.is_narrow {
-                    ddl.edit.spare_ancestors();
+                    ddl.edit.spare_ancestors(*has_shards);
                 }
             }
             change(ddl)
@@ -258,7 +258,7 @@ pub(crate) fn try_catalog_change(
         let mut edit = Edit::new(shard, txn, &base);
         edit.temporary = temporary;
         if is_narrow {
-            edit.spare_ancestors();
+            edit.spare_ancestors(false);
         }
         edit.creator = bind.identity.role;
         let mut ddl = DdlContext {

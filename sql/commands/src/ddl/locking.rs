@@ -17,12 +17,14 @@ use cairn_sql_catalog::object_locks::{self, ObjectLock, is_unchanged};
 use cairn_sql_catalog::shared::Shared;
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::core::Core;
 use cairn_sql_exec::failure::{Failure, serialization_failure};
-use cairn_sql_exec::lease::{allows_concurrent_ddl, allows_unused_copies};
+use cairn_sql_exec::lease::{allows_concurrent_ddl, allows_unused_copies, wait_for_release_reports};
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate;
 use cairn_sql_exec::transaction::ddl_locks::ClosedTables;
 use cairn_sql_exec::transaction::partition_locks::{has_narrow_local_locks, has_narrow_locks};
+use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_exec::transaction::{in_doubt, locks};
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Lock, LockMode, Shard, Txn, TxnError, Wait};
@@ -39,6 +41,8 @@ const STALE_BINDING: &str = "RevalidateDefinition";
 /// The locks of a statement, and the committed state to which it was bound under them.
 pub(crate) struct Binding {
     pub(super) plan: LockPlan,
+    /// Whether the server had shards when the plan was made.
+    pub(super) has_shards: bool,
     catalog: Arc<Catalog>,
     shared: Arc<Shared>,
 }
@@ -75,10 +79,12 @@ pub(super) fn without_retry(mut failure: Failure) -> Failure {
 }
 
 /// Returns whether the session's DDL shares the catalog lock. With shards, it does not during a rolling upgrade.
-fn shares_catalog_lock(backend: &mut Backend) -> bool {
-    !(backend.core.has_remote_tiers() || backend.is_participant())
-        || allows_concurrent_ddl(&backend.core) && allows_unused_copies(&backend.core)
-        || backend.with_txn(|shard, txn| object_locks::shares_catalog_lock(shard, txn))
+fn shares_catalog_lock(core: &Core, is_participant: bool, transaction: &TransactionState) -> bool {
+    !(core.has_remote_tiers() || is_participant)
+        || allows_concurrent_ddl(core) && allows_unused_copies(core)
+        || transaction
+            .active_ref()
+            .is_some_and(|own| core.with_shard(|shard| object_locks::shares_catalog_lock(shard, &own.txn)))
 }
 
 pub(super) fn lock_timeout_error() -> SqlError {
@@ -142,7 +148,14 @@ pub(super) async fn lock_statement(
     let (mark, objects) = (backend.with_txn(Shard::lock_mark), backend.database.catalog_spaces.objects);
     let mut acquisition = Acquisition { objects, mark, has_waited_for_object: false, backoffs: 0 };
     let (core, mut closed) = (backend.core.clone(), ClosedTables::default());
-    while shares_catalog_lock(backend) && backend.check_writable("").is_ok() {
+    if !(shares_catalog_lock(&backend.core, backend.is_participant(), &backend.state)
+        || is_temporary_ddl(&backend.catalog(), prepared))
+    {
+        backend.interruptible(deadline, wait_for_release_reports(&core)).await?;
+    }
+    while shares_catalog_lock(&backend.core, backend.is_participant(), &backend.state)
+        && backend.check_writable("").is_ok()
+    {
         // In-doubt DDL may have been acknowledged, so the statement must be bound to its result.
         if in_doubt::has_in_doubt_ddl(&core)
             && (!is_temporary_ddl(&backend.catalog(), prepared)
@@ -160,8 +173,8 @@ pub(super) async fn lock_statement(
         if core.targets_removed_set(ddl) || is_temporary_ddl(&catalog, prepared) {
             break;
         }
-        let is_narrow = has_narrow_locks(&core, &backend.activity);
-        let mut plan = LockPlan::of(&catalog, ddl, prepared, core.has_remote_tiers(), is_narrow);
+        let (has_shards, is_narrow) = (core.has_remote_tiers(), has_narrow_locks(&core, &backend.activity));
+        let mut plan = LockPlan::of(&catalog, ddl, prepared, has_shards, is_narrow);
         if !is_narrow
             && has_narrow_local_locks(&core, &backend.activity)
             && narrow_locks::applies_beside_shards(&catalog, ddl, &plan.table_locks())
@@ -184,7 +197,8 @@ pub(super) async fn lock_statement(
                     // A statement that contains fetched rows was not bound again.
                     let bound_to = &mut backend.state.active().expect("a transaction is running").ddl_bound_to;
                     let catalog = bound_to.take().filter(|_| prepared.is_fragment).unwrap_or(committed);
-                    return Ok(Some(Binding { plan, catalog: bound_to.insert(catalog).clone(), shared }));
+                    *bound_to = Some(catalog.clone());
+                    return Ok(Some(Binding { plan, has_shards, catalog, shared }));
                 }
             }
             Ok(Some(Lock::Queued(ticket))) => locks::wait_for_lock(backend, ticket, deadline).await?,
@@ -203,7 +217,10 @@ pub(crate) async fn lock_objects(
     deadline: Option<Instant>,
     wanted: &dyn Fn(&Backend) -> Vec<(ObjectLock, LockMode)>,
 ) -> Result<(), Failure> {
-    if !shares_catalog_lock(backend) {
+    if !shares_catalog_lock(&backend.core, backend.is_participant(), &backend.state) {
+        backend.interruptible(deadline, wait_for_release_reports(&backend.core)).await?;
+    }
+    if !shares_catalog_lock(&backend.core, backend.is_participant(), &backend.state) {
         return locks::lock_catalog(backend, deadline).await;
     }
     'again: loop {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cairn_sql_binder::ddl::{AlterTable, CollationDdl, Ddl, DropKind, RoutineDdl, TypeDdl};
 use cairn_sql_binder::object::ObjectDdl;
 use cairn_sql_binder::partition::PartitionAction;
-use cairn_sql_catalog::schema::Table;
+use cairn_sql_catalog::schema::{Relation, Table};
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_exec::transaction::partition_locks::is_local_only;
 use cairn_txn::TableLockMode::{self, AccessExclusive, AccessShare, ShareRowExclusive, ShareUpdateExclusive};
@@ -20,11 +20,16 @@ pub(super) fn applies_beside_shards(catalog: &Catalog, ddl: &Ddl, wide: &[(Oid, 
         // These edit the catalog in steps that do not know their lock plan.
         _ if ddl.runs_alone().is_some() || super::lock_modes::moved_table(ddl).is_some() => false,
         Ddl::CreateTable(new) => new.partitioning.parent.is_some(),
-        Ddl::Drop { cascade, .. } => !cascade,
+        Ddl::AlterTable { actions, .. } => !actions.iter().any(may_shard),
         // Uncommitted distributed tables have locked the copies of their types and routines.
         Ddl::Routine(RoutineDdl::Put { .. }) | Ddl::Type(TypeDdl::Alter { .. }) => true,
-        Ddl::AlterTable { .. }
+        Ddl::AlterSequence { .. }
+        | Ddl::Drop { .. }
+        | Ddl::Cluster { .. }
         | Ddl::CreateIndex { .. }
+        | Ddl::CreateView { .. }
+        | Ddl::SetIndexOptions { .. }
+        | Ddl::Statistics { .. }
         | Ddl::Reindex { .. }
         | Ddl::Rename { .. }
         | Ddl::SetSchema { .. }
@@ -37,8 +42,14 @@ pub(super) fn applies_beside_shards(catalog: &Catalog, ddl: &Ddl, wide: &[(Oid, 
     let mut roots = Vec::from_iter(tables.map(|table| catalog.ancestors(table).last().unwrap_or(table)));
     roots.sort_by_key(|root| root.oid);
     roots.dedup_by_key(|root| root.oid);
-    // Changing a table can rewrite a publication, which shards depend on.
-    is_covered && catalog.publications().is_empty() && roots.into_iter().all(|root| is_local_only(catalog, root))
+    is_covered && roots.into_iter().all(|root| is_local_only(catalog, root))
+}
+
+fn may_shard(action: &AlterTable) -> bool {
+    match action {
+        AlterTable::Partition(PartitionAction::Only(inner)) => may_shard(inner),
+        _ => matches!(action, AlterTable::SpreadByKey),
+    }
 }
 
 /// Returns a table and its partitions.
@@ -165,6 +176,25 @@ pub(super) fn independent_object(catalog: &Catalog, ddl: &Ddl) -> Option<Oid> {
         _ => None,
     }
     .filter(|oid| oid.0 != 0)
+}
+
+/// Returns the views of which a renaming changes only the text. Their own dependents are not affected.
+pub(super) fn reworded_views(catalog: &Catalog, ddl: &Ddl) -> Vec<Oid> {
+    let (relation, schema) = match ddl {
+        Ddl::Rename { relation, .. } | Ddl::SetSchema { relation, .. } => (Some(*relation), None),
+        Ddl::RenameSchema { schema, .. } => (None, Some(*schema)),
+        _ => return Vec::new(),
+    };
+    let is_renamed = |oid: Oid| {
+        Some(oid) == relation || catalog.relation_by_oid(oid).is_some_and(|own| Some(own.identity().0) == schema)
+    };
+    let views = catalog.stored_queries().filter(|view| {
+        let mut reads = view.source.iter().flat_map(|source| source.reads.iter());
+        matches!(catalog.relation_by_oid(view.oid), Some(Relation::View(_)))
+            && !(view.schema.is_temporary_schema() || Some(view.oid) == relation)
+            && (Some(view.schema) == schema || reads.any(|read| is_renamed(read.oid)))
+    });
+    views.map(|view| view.oid).collect()
 }
 
 /// Returns whether a statement excludes all other DDL of its database, which may use its object without recording that.

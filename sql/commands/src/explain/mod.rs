@@ -25,6 +25,7 @@ use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::variants;
 use cairn_sql_exec::transaction::locks;
+use cairn_sql_exec::transaction::partition_locks::lock_before_distributed_snapshot;
 use cairn_sql_short::ShortPlan;
 use cairn_sql_types::{Datum, SqlError};
 
@@ -50,6 +51,7 @@ pub async fn run_explain(
     backend.ensure_transaction(None)?;
     backend.begin_statement()?;
     let prepared = locks::lock_statement_tables(backend, prepared.clone(), deadline).await?;
+    lock_before_distributed_snapshot(backend, &prepared, params, deadline).await?;
     backend.remote.begin_distributed_read(backend, &prepared, options.alone, deadline).await?;
     let Some(Statement::Utility(utility)) = prepared.statement() else { unreachable!("called for EXPLAIN") };
     let Utility::Explain { analyze, verbose, format, costs, statement } = &**utility else {

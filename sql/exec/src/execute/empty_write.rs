@@ -6,8 +6,10 @@
 use std::rc::Rc;
 use std::time::Instant;
 
+use cairn_sql_binder::TableUse;
 use cairn_sql_binder::tree::{Expr, Statement};
 use cairn_sql_types::{Datum, Type, TypeId};
+use cairn_txn::Isolation;
 
 use crate::backend::Backend;
 use crate::command_name::command_name;
@@ -27,7 +29,7 @@ fn is_plain(backend: &Backend, prepared: &Prepared) -> bool {
             || prepared.may_have_stages()
             || prepared.has_side_effects()
             || prepared.has_nested_calls())
-        && !(backend.core.has_remote_tiers()
+        && !(backend.accesses_remote_tables(prepared)
             || backend.core.is_read_only
             || backend.is_participant()
             || backend.is_in_past())
@@ -40,7 +42,10 @@ fn is_plain(backend: &Backend, prepared: &Prepared) -> bool {
 pub fn is_blocked(backend: &Backend, prepared: &Prepared) -> bool {
     let (txn, objects) =
         (backend.state.active_ref().map(|active| &active.txn), backend.database.catalog_spaces.objects);
-    is_plain(backend, prepared)
+    !prepared.has_no_foreign_key_tables()
+        && is_plain(backend, prepared)
+        // The query would fix a distributed snapshot, which cannot advance if the write must wait after all.
+        && !(backend.core.has_remote_tiers() && txn.is_some_and(|own| own.isolation() == Isolation::RepeatableRead))
         && prepared.foreign_key_tables(|| backend.catalog()).iter().any(|(table, mode)| {
             backend.core.with_shard(|shard| table_tag(objects, *table).would_wait(shard, txn, *mode))
         })
@@ -62,6 +67,7 @@ pub async fn try_complete(
     query.limit = Some(Expr::Const(Datum::Int8(1), Type::plain(TypeId::INT8)));
     let probe = statement_fragment(prepared, Statement::Query(Box::new(query)))?.without_foreign_key_tables();
     let probe = lock_statement_tables(backend, Rc::new(probe), deadline).await?;
+    backend.remote.begin_distributed_read(backend, &probe, false, deadline).await?;
     // A write does not read through the view of a STABLE routine, as the query would.
     if is_plan_current(backend, prepared)
         && backend.statement.scratch.view.is_none()
@@ -76,8 +82,11 @@ pub async fn try_complete(
 /// Releases the referencing tables of a statement that has changed no row, unless it has taken later locks.
 pub(crate) fn release_referencing_tables(backend: &mut Backend, prepared: &Prepared) {
     let added = std::mem::take(&mut backend.statement.scratch.referencing_locks);
+    // A referencing partition that the statement has read must stay locked.
+    let is_partitioned = |used: &TableUse| backend.catalog().table(used.table).is_some_and(|own| own.is_partitioned());
     if !added.is_empty()
         && is_plain(backend, prepared)
+        && !prepared.tables().iter().any(is_partitioned)
         && backend.with_txn(|shard, txn| shard.lock_mark(txn)) == added.end
     {
         backend.with_txn(|shard, txn| shard.release_locks_since(txn, added.start));

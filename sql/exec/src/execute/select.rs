@@ -116,7 +116,7 @@ pub async fn run_query(
     backend.consecutive_reads = 0;
     prepared = locks::lock_local_tables(backend, prepared, deadline).await?;
     if let Some(query) = prepared.query().filter(|_| !prepared.is_fragment)
-        && Box::pin(lock_query_partitions(backend, (query, &*prepared), params, None, deadline)).await?
+        && Box::pin(lock_query_partitions(backend, (Some(query), &*prepared), params, None, deadline)).await?
     {
         backend.restart_statement()?;
     }
@@ -181,7 +181,7 @@ pub(crate) async fn collect_external(
         }
     };
     let view = backend.statement.scratch.execution.as_ref().map(|execution| execution.view());
-    Box::pin(lock_query_partitions(backend, (&**query, prepared), params, view, deadline)).await?;
+    Box::pin(lock_query_partitions(backend, (Some(&**query), prepared), params, view, deadline)).await?;
     let start = run_plan(planned, backend.memory_quota());
     let running = start_on_pool(backend, start, view, prepared, params, deadline).await?;
     Ok(collect_rows(backend, running, deadline).await?.rows.into())
@@ -227,7 +227,7 @@ pub async fn start_query(
         }
     };
     let start = run_plan(planned, backend.memory_quota());
-    Box::pin(lock_query_partitions(backend, (query, prepared), params, None, deadline)).await?;
+    Box::pin(lock_query_partitions(backend, (Some(query), prepared), params, None, deadline)).await?;
     start_on_pool(backend, start, None, prepared, params, deadline).await
 }
 

@@ -78,6 +78,12 @@ impl LeaseServer {
         self.0.grantor.outdated.find_copy_member.get_or_init(|| find);
     }
 
+    /// Makes DDL wait for the instances' first reports, for at most the duration of a lease.
+    #[doc(hidden)]
+    pub fn expect_release_reports(&self) {
+        self.0.grantor.outdated.report_timeout.set(super::rules::LEASE);
+    }
+
     /// Serves an instance until the link fails, and renews its lease while `is_member` is set. An instance has one link
     /// at a time, which must not write unless the leader has its Raft lease.
     pub fn serve(

@@ -39,7 +39,7 @@ pub(crate) use self::upgrade::followers_check_partitions;
 #[doc(hidden)]
 pub use self::upgrade::{
     admit_definitions, admit_new_formats, allows_concurrent_ddl, allows_placement_format_2, allows_unused_copies,
-    common_key_format, gates_definitions,
+    common_key_format, gates_definitions, wait_for_release_reports,
 };
 
 /// The OIDs of a database and of one of its tables.

@@ -3,9 +3,10 @@
 //! DDL cannot add the first one while such an instance is connected. It stores a catalog row, after which such an
 //! instance gets no lease and cannot open the catalog.
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use cairn_sql_catalog::index_keys::{DIGEST_FORMAT, KEY_FORMAT};
 use cairn_sql_catalog::schema::{Distribution, IndexKey, Table};
@@ -17,6 +18,9 @@ use cairn_txn::{Shard, Txn};
 
 use crate::core::Core;
 use crate::failure::catalog_error;
+
+/// The interval at which DDL checks whether the instances have reported their releases.
+const REPORT_POLL: Duration = Duration::from_millis(10);
 
 /// Returns the address of a member of the primary replica set that runs an earlier release.
 pub(super) type FindOutdatedMember = Box<dyn Fn() -> Option<String>>;
@@ -35,6 +39,10 @@ pub(super) struct OutdatedInstances {
     pub(super) find_placement_member: OnceCell<FindOutdatedMember>,
     /// Finds a member that ignores the records of unused copies.
     pub(super) find_copy_member: OnceCell<FindOutdatedMember>,
+    /// The limit of [`wait_for_release_reports`].
+    pub(super) report_timeout: Cell<Duration>,
+    /// When the first statement began that wait. The limit applies once to each leader.
+    first_wait: OnceCell<Instant>,
 }
 
 /// Returns a table's gated definitions: its coordinator checks, its cross-shard EXCLUDE and deferrable unique
@@ -138,6 +146,19 @@ pub(super) fn new_object_kinds(catalog: &Catalog) -> Vec<String> {
 /// the first release that does.
 pub fn allows_concurrent_ddl(core: &Core) -> bool {
     common_key_format(core) >= DIGEST_FORMAT && allows_placement_format_2(core)
+}
+
+/// Waits while DDL would be serial only because an instance has not yet reported its release. That is the case just
+/// after an election, and after the first shard has joined.
+pub async fn wait_for_release_reports(core: &Core) {
+    let OutdatedInstances { catalog_holders, report_timeout, first_wait, .. } = &core.grantor.outdated;
+    while !allows_placement_format_2(core)
+        && allows_unused_copies(core)
+        && catalog_holders.borrow().is_empty()
+        && *first_wait.get_or_init(|| core.instant()) + report_timeout.get() > core.instant()
+    {
+        core.sleep(REPORT_POLL).await;
+    }
 }
 
 /// Returns whether every possible leader would drop the copies of types and routines that concurrent DDL leaves on shards.

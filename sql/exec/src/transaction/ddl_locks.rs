@@ -70,6 +70,19 @@ pub async fn store_additive_changes(backend: &mut Backend) -> Result<(), SqlErro
     let assumes_no_shards = private.is_some_and(changes::assumes_no_shards);
     let (tables, view_mode) =
         (private.map(changes::additive_tables).unwrap_or_default(), private.and_then(changes::view_texts_lock_mode));
+    let has_additive_changes = !tables.is_empty();
+    for table in tables {
+        let lock = ObjectLock::object(backend.database.oid, table);
+        while let Lock::Queued(ticket) =
+            backend.with_txn(|shard, txn| lock.request(shard, txn, LockMode::NoKeyUpdate)).map_err(txn_error)?
+        {
+            wait_for_lock(backend, ticket, backend.statement_deadline()).await?;
+        }
+    }
+    if let Some(mode) = view_mode {
+        update_view_texts(backend, mode).await?;
+    }
+    // This follows all other waits, during which the first tier can appear.
     if assumes_no_shards && backend.core.has_remote_tiers() {
         let (core, database) = (backend.core.clone(), backend.database.oid);
         // A table that is created after the check waits for this commit, and then sees its changes.
@@ -89,18 +102,6 @@ pub async fn store_additive_changes(backend: &mut Backend) -> Result<(), SqlErro
                 "schema change conflicts with the creation of the first distributed table",
             ));
         }
-    }
-    let has_additive_changes = !tables.is_empty();
-    for table in tables {
-        let lock = ObjectLock::object(backend.database.oid, table);
-        while let Lock::Queued(ticket) =
-            backend.with_txn(|shard, txn| lock.request(shard, txn, LockMode::NoKeyUpdate)).map_err(txn_error)?
-        {
-            wait_for_lock(backend, ticket, backend.statement_deadline()).await?;
-        }
-    }
-    if let Some(mode) = view_mode {
-        update_view_texts(backend, mode).await?;
     }
     if !has_additive_changes {
         return Ok(());

@@ -7,16 +7,18 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_sql_binder::Binder;
+use cairn_sql_binder::ddl::Ddl;
 use cairn_sql_binder::partition_pushdown::with_pushed_conditions;
 use cairn_sql_binder::tree::{Expr, Query, Statement};
+use cairn_sql_binder::utility::{CopySource, Utility};
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::changes::without_later_partitions;
 use cairn_sql_catalog::partition::locks::{self, Reached};
-use cairn_sql_catalog::schema::{Distribution, Table};
+use cairn_sql_catalog::schema::Table;
 use cairn_sql_short::eval_constant;
 use cairn_sql_types::kernel::Volatility;
 use cairn_sql_types::{Datum, SqlError};
-use cairn_txn::{Isolation, Lock, ReadView, Shard, TableLockMode};
+use cairn_txn::{Access, Isolation, Lock, ReadView, Shard, TableLockMode};
 
 use crate::backend::Backend;
 use crate::core::Core;
@@ -46,12 +48,7 @@ pub fn has_narrow_local_locks(core: &Core, session: &SessionActivity) -> bool {
 /// Returns whether no other coordinator and no cross-shard foreign key uses a table or its partition tree.
 pub fn is_local_only(catalog: &Catalog, table: &Arc<Table>) -> bool {
     let root = catalog.ancestors(table).last().unwrap_or(table);
-    catalog.descendants(root).into_iter().chain([root]).all(|own| {
-        let referencing = own.referenced_by.iter().filter_map(|(other, _)| catalog.table(*other));
-        let incoming = referencing.flat_map(|other| &other.foreign_keys).filter(|key| key.target == own.oid);
-        !(own.is_distributed() || own.distribution == Distribution::Globally)
-            && incoming.chain(&own.foreign_keys).all(|key| !key.apart)
-    })
+    catalog.descendants(root).into_iter().chain([root]).all(|own| !locks::is_used_by_shards(catalog, own))
 }
 
 /// Returns tables in lock order, each after its ancestors.
@@ -68,17 +65,69 @@ fn is_constant(value: &Expr) -> bool {
     })
 }
 
+/// Returns the part of a statement that scans tables.
+fn scanning_part(statement: &Statement) -> Option<Statement> {
+    let query: &Query = match statement {
+        Statement::Query(query) => query,
+        Statement::Ddl(ddl) => match &**ddl {
+            Ddl::CreateTableAs { query, .. } | Ddl::Refresh { query, .. } => query.as_deref()?,
+            _ => return None,
+        },
+        Statement::Utility(utility) => match &**utility {
+            Utility::Declare { query, .. } => query,
+            Utility::Copy(copy) => match &copy.source {
+                CopySource::Query(query) => query,
+                CopySource::Table(..) => return None,
+            },
+            Utility::Explain { analyze: true, statement, .. } => return scanning_part(statement),
+            _ => return None,
+        },
+        write => return Some(write.clone()),
+    };
+    Some(Statement::Query(Box::new(with_pushed_conditions(query))))
+}
+
+/// Locks the local partitions of a statement that may take a distributed snapshot, which could not advance after a wait.
+/// The statement must have done nothing but lock its tables.
+pub async fn lock_before_distributed_snapshot(
+    backend: &mut Backend,
+    prepared: &Prepared,
+    params: &[Datum],
+    deadline: Option<Instant>,
+) -> Result<(), SqlError> {
+    if !(backend.core.has_remote_tiers() && names_local_tree(&backend.catalog(), prepared)) {
+        return Ok(());
+    }
+    let keeps_snapshot = backend
+        .state
+        .active_ref()
+        .is_some_and(|own| own.txn.isolation() == Isolation::RepeatableRead || own.access == Access::ReadOnly);
+    let is_ddl = matches!(prepared.statement(), Some(Statement::Ddl(_)));
+    if keeps_snapshot || is_ddl || backend.accesses_remote_tables(prepared) {
+        Box::pin(lock_query_partitions(backend, (None, prepared), params, None, deadline)).await?;
+    }
+    Ok(())
+}
+
+fn is_local_tree(table: &Arc<Table>) -> bool {
+    table.is_partitioned() && !table.is_distributed()
+}
+
+fn names_local_tree(catalog: &Catalog, prepared: &Prepared) -> bool {
+    prepared.tables().iter().filter_map(|used| catalog.table(used.table)).any(is_local_tree)
+}
+
 /// Locks the partitions that a query of a statement may read through `view`. Returns whether it has waited.
+/// Without a query, locks the partitions of the whole statement, and restarts it after each wait.
 pub async fn lock_query_partitions(
     backend: &mut Backend,
-    (query, prepared): (&Query, &Prepared),
+    (query, prepared): (Option<&Query>, &Prepared),
     params: &[Datum],
     view: Option<ReadView>,
     deadline: Option<Instant>,
 ) -> Result<bool, SqlError> {
-    let (catalog, is_local_tree) =
-        (backend.catalog(), |table: &Arc<Table>| table.is_partitioned() && !table.is_distributed());
-    if !prepared.tables().iter().filter_map(|used| catalog.table(used.table)).any(is_local_tree)
+    let catalog = backend.catalog();
+    if !names_local_tree(&catalog, prepared)
         || !locks_on_access(&backend.core, &backend.activity)
         || backend.core.is_reader()
         || backend.is_in_past()
@@ -86,7 +135,11 @@ pub async fn lock_query_partitions(
         return Ok(false);
     }
     let (settings, mut scans) = (backend.bind_settings(), Vec::new());
-    let references = Statement::Query(Box::new(with_pushed_conditions(query))).table_references();
+    let scanning = match query {
+        Some(query) => Some(Statement::Query(Box::new(with_pushed_conditions(query)))),
+        None => prepared.statement().and_then(scanning_part),
+    };
+    let references = scanning.map(|mut own| own.table_references()).unwrap_or_default();
     for own in references.iter().filter(|own| is_local_tree(&own.table)) {
         scans.push(backend.with_eval_context(|context| {
             let conditions = Vec::from_iter(&own.conditions);
@@ -109,10 +162,11 @@ pub async fn lock_query_partitions(
     let is_first =
         view.or(backend.statement.scratch.view).is_none() && !(prepared.is_fragment || prepared.may_have_stages());
     let renews_snapshot = is_first
-        && !(backend.core.has_remote_tiers() || backend.settings.decoded().holds_snapshot)
+        && !(backend.accesses_remote_tables(prepared) || backend.settings.decoded().holds_snapshot)
         && backend.with_txn(|_, txn| txn.isolation() == Isolation::ReadCommitted && !txn.holds_snapshot());
     'again: loop {
-        if renews_snapshot {
+        // With shards, a function's statements otherwise share the snapshot of its caller.
+        if renews_snapshot && (has_waited || !backend.core.has_remote_tiers()) {
             backend.with_txn(Shard::see_newest);
         }
         let (catalog, at) = (backend.catalog(), backend.with_txn(|_, txn| txn.snapshot()));
@@ -126,6 +180,9 @@ pub async fn lock_query_partitions(
             });
             if let Lock::Queued(ticket) = lock.map_err(txn_error)? {
                 wait_for_lock(backend, ticket, deadline).await?;
+                if query.is_none() {
+                    backend.restart_statement()?;
+                }
                 has_waited = true;
                 continue 'again;
             }

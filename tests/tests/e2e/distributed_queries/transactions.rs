@@ -8,6 +8,29 @@ use cairn_tests::LEVELS;
 use super::{ALWAYS, JOIN, on_workers, two_tables};
 
 #[test]
+fn a_join_waits_for_a_truncated_partition() {
+    let cluster = two_tables(2, 4);
+    let [mut writer, mut reader, mut observer] = [(); 3].map(|()| cluster.connect(0));
+    reader.ok(&format!("{ALWAYS}; set default_transaction_isolation = 'read committed'"));
+    for (table, placement, has_workers) in
+        [("near", "in tier default", false), ("far", "distributed by (id) in tier hot", true)]
+    {
+        let query = format!("select 1 / (sum(p.id) = 2 is true)::int from a join {table} p on a.k = p.id");
+        writer.ok(&format!(
+            "create table {table} (id int primary key) partition by list (id) {placement};
+             create table {table}_rest partition of {table} default; insert into {table} values (1)"
+        ));
+        writer.ok(&format!("begin; truncate {table}_rest; insert into {table} values (2)"));
+        reader.ask(&query);
+        observer.until_blocked(reader.key);
+        writer.ok("commit");
+        assert_eq!(reader.outcome(), "ok", "{table}");
+        // Workers take no partition locks, so they must not read a local table.
+        assert_eq!(super::plan(&mut reader, &query).contains("Workers: "), has_workers);
+    }
+}
+
+#[test]
 fn workers_use_the_snapshot_writes_and_read_set_of_the_transaction() {
     let cluster = two_tables(2, 100);
     let (mut client, mut other) = (cluster.connect_accepted(1), cluster.connect(0));
