@@ -7,6 +7,7 @@ use std::fmt::Display;
 use std::io::ErrorKind;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use cairn_sql_catalog::cumulative::{ShardCounter, ShardCounters};
 use cairn_sql_exec::backend::Backend;
@@ -17,7 +18,7 @@ use cairn_sql_protocol::backend::{bare, message, text};
 use cairn_sql_types::error_cause::{CAUSE_FIELD, CAUSE_PARAMETER, Cause, Violation, ViolationKind};
 use cairn_sql_types::{SqlError, SqlState, TypeId};
 use futures::FutureExt;
-use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
 use crate::constraints::capture::CAPTURE_SETTING;
 use crate::participant::local::{LocalSession, Reply, Request, ShardSession};
@@ -35,6 +36,9 @@ const PROTOCOL_VERSION: u32 = 3 << 16;
 
 /// The code that replaces the protocol version in a CancelRequest.
 const CANCEL_REQUEST_CODE: u32 = 80_877_102;
+
+/// The interval at which a coordinator checks whether an idle local session has ended.
+const LOCAL_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A row as received, with its values in binary format.
 pub(crate) type RawRow = Vec<Option<Vec<u8>>>;
@@ -459,6 +463,22 @@ impl RemoteSession {
             Some(local) => local.shard.as_ref().is_some_and(|shard| shard.is_open()),
             None => self.connection.read_u8().now_or_never().is_none(),
         }
+    }
+
+    /// Waits until this idle session ends or its replica set has another leader, and returns the 40001 error. If the
+    /// caller stops waiting earlier, the session stays usable.
+    pub(crate) async fn until_lost(&mut self, core: &Core) -> SqlError {
+        let failure = if self.is_local() {
+            while self.is_open() {
+                core.sleep(LOCAL_CHECK_INTERVAL).await;
+            }
+            None
+        } else {
+            self.connection.fill_buf().await.err()
+        };
+        // The pool discards a session that has a request in flight.
+        self.in_flight = true;
+        failure.map_or_else(|| connection_lost("the shard has ended the session"), connection_lost)
     }
 
     fn store_cancel_key(&mut self, key: Vec<u8>) {

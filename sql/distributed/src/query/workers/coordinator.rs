@@ -15,9 +15,8 @@ use cairn_sql_exec::execute::stages::statement_fragment;
 use cairn_sql_exec::execute::statements::defer_notices;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
-use cairn_sql_exec::transaction::partition_locks::lock_query_partitions;
 use cairn_sql_types::{Datum, SqlError, SqlState};
-use futures::future::join_all;
+use futures::future::{join_all, select_all};
 use serde::de::DeserializeOwned;
 
 use super::THRESHOLD_SETTING;
@@ -47,6 +46,8 @@ struct Execution<'a> {
 type Outcome = Result<RowBuffer, SqlError>;
 
 /// Runs a query on workers. Returns `None` if they cannot run it.
+///
+/// Workers read only distributed tables, whose DDL also locks their ancestors, so partitions need no locks.
 pub(super) async fn run(
     backend: &mut Backend,
     prepared: &Prepared,
@@ -56,7 +57,6 @@ pub(super) async fn run(
 ) -> Result<Option<RowBuffer>, Failure> {
     let Some(sources) = sources::of(backend, query, params)? else { return Ok(None) };
     snapshot::hold_statement_snapshot(backend, &sources.shards, deadline).await?;
-    Box::pin(lock_query_partitions(backend, (query, prepared), params, None, deadline)).await?;
     let mut execution = Execution { prepared, query, params, deadline, sources, participants: Vec::new() };
     let done = async {
         for shard in &execution.sources.shards {
@@ -125,7 +125,14 @@ impl Execution<'_> {
         }))
     }
 
-    async fn collect(&self, backend: &mut Backend, cluster: Cluster, recorder: Recorder) -> Result<Outcome, Failure> {
+    /// Runs the query and buffers its rows. Fails as soon as any participant is lost, because the result needs the
+    /// reports of all workers. The streams do not show the loss of a worker that has already sent its rows.
+    async fn collect(
+        &mut self,
+        backend: &mut Backend,
+        cluster: Cluster,
+        recorder: Recorder,
+    ) -> Result<Outcome, Failure> {
         let mut local = statement_fragment(self.prepared, Statement::Query(Box::new(self.query.clone())))?;
         local.measured.clone_from(&self.prepared.measured);
         let (local, quota) = (without_remote_tables(&backend.core, &backend.catalog(), local), backend.memory_quota());
@@ -134,14 +141,22 @@ impl Execution<'_> {
         };
         let mut running = select::start_on_pool(backend, start, None, &local, self.params, self.deadline).await?;
         let mut result = RowBuffer::default();
-        while let Some(batch) = backend.interruptible(self.deadline, running.rows.next()).await? {
+        let core = backend.core.clone();
+        let sessions = self.participants.iter_mut().map(|participant| &mut participant.remote);
+        let mut lost = select_all(sessions.map(|session| Box::pin(session.until_lost(&core))));
+        loop {
+            let batch = tokio::select! {
+                biased;
+                (error, _, _) = &mut lost => return Err(error.into()),
+                batch = backend.interruptible(self.deadline, running.rows.next()) => batch?,
+            };
             match batch {
-                Ok(rows) => result.add(rows, backend, self.deadline).await?,
-                Err(error) => return Ok(Err(error)),
+                Some(Ok(rows)) => result.add(rows, backend, self.deadline).await?,
+                Some(Err(error)) => return Ok(Err(error)),
+                None => return Ok(Ok(result)),
             }
             backend.yield_and_check(self.deadline).await?;
         }
-        Ok(Ok(result))
     }
 }
 
