@@ -15,7 +15,7 @@ use datafusion_distributed::{
 };
 use futures::StreamExt;
 use rustc_hash::FxHashMap;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use url::Url;
 
 use super::fragment::STAGE_LABEL;
@@ -54,16 +54,19 @@ impl Analytics {
         let (resources, network, refused) = (self.resources.clone(), self.peers.network.get().cloned(), sender.clone());
         let coordinator = Coordinator { query, cluster, run, resources, quota, network, recorder };
         let started = self.pool.run_with_network(1, move |mut permit| async move {
+            let (task_guard, task_ended) = oneshot::channel();
             let produce = async {
                 permit.take().await;
-                coordinator.produce(&sender).await
+                coordinator.produce(&sender, task_guard).await
             };
-            let end = tokio::select! {
-                () = sender.closed() => return,
-                end = produce => end,
-            };
-            // The consumer may have stopped waiting.
-            let _ = sender.send(end.err().map(Err)).await;
+            tokio::select! {
+                () = sender.closed() => {}
+                // The consumer may have stopped waiting.
+                end = produce => drop(sender.send(end.err().map(Err)).await),
+            }
+            drop(permit);
+            // The library's main task panics if the runtime shuts down and cancels its subtasks before it has ended.
+            let _ = task_ended.await;
         });
         if let Err(error) = started {
             // The channel is new, so it has capacity.
@@ -84,6 +87,9 @@ impl Cluster {
     }
 }
 
+/// Dropped when the library's main task ends, or when the query ends without having started it.
+type TaskGuard = oneshot::Sender<()>;
+
 struct Coordinator {
     query: Query,
     cluster: Cluster,
@@ -95,7 +101,7 @@ struct Coordinator {
 }
 
 impl Coordinator {
-    async fn produce(&self, out: &mpsc::Sender<Message>) -> Result<(), SqlError> {
+    async fn produce(&self, out: &mpsc::Sender<Message>, task_guard: TaskGuard) -> Result<(), SqlError> {
         let (run, role, mode) = (&self.run, RoleCharge::new(self.quota.clone()), MemoryMode::of(self.cluster.spills));
         let session = run::session(&self.resources, Some(&role), mode, &BatchSize::new(BATCH), run.measured.is_some())?;
         let receiver = Receiver::new(self.recorder.clone());
@@ -114,7 +120,7 @@ impl Coordinator {
             Ok((planner::distribute(&plan, &self.cluster, run, &session, &receiver).map_err(unwrap)?, types))
         };
         let ((plan, gathers), types) = checkpoints::guarded(run, planning).await?;
-        let mut stream = self.start(plan.clone(), gathers, receiver, session).map_err(unwrap)?;
+        let mut stream = self.start(plan.clone(), gathers, receiver, session, task_guard).map_err(unwrap)?;
         while let Some(batch) = run::next_batch(&mut stream, run).await? {
             let rows = run.guarded(|| value::rows(batch.columns(), &types, batch.num_rows()))?;
             if out.send(Some(Ok(rows))).await.is_err() {
@@ -139,6 +145,7 @@ impl Coordinator {
         gathers: Vec<Plan>,
         receiver: Receiver,
         mut session: SessionState,
+        task_guard: TaskGuard,
     ) -> Result<SendableRecordBatchStream> {
         let config = session.config_mut();
         let urls = self.cluster.workers.iter().map(WorkerInfo::url).collect::<Result<_>>()?;
@@ -146,6 +153,8 @@ impl Coordinator {
         config.set_distributed_user_codec(StageCodec::default());
         network::configure(config, self.network.clone(), None)?;
         let last = BoundaryExec::new(plan.schema(), gathers, move |gathers, context| {
+            // The task owns this operator, and with it the guard.
+            let _captured = &task_guard;
             receiver.connect(gathers);
             Ok(plan.execute(0, context)?.boxed())
         });

@@ -91,6 +91,7 @@ fn compare_many(server: &Server, ways: &[Way], count: u64) {
     }
     println!("{} queries, {} of them without an answer", totals.answers, totals.without);
     assert!(totals.differences == 0, "{} differences", totals.differences);
+    assert!(!server.stderr().contains("panicked"), "a thread of the server has panicked");
     assert!(totals.without * 4 < totals.answers, "too few queries have an answer");
     assert!(totals.late < totals.answers, "{} queries timed out", totals.late);
 }
