@@ -172,7 +172,7 @@ impl<'a> Body<'a> {
         out.extend_from_slice(&[if self.prepared.is_some() { TIMED_VERSION } else { VERSION }, 0, 0, 0]);
         out.extend(self.prepared.iter().flat_map(|at| at.0.to_le_bytes()));
         put(&mut out, self.record);
-        let is_table_only = |mode: TableLockMode| TableLockMode::from(mode.row_mode()) != mode;
+        let is_table_only = |mode: TableLockMode| TableLockMode::from(mode.row_mode()) != mode.of_table();
         let entries = self.locks.len() + self.locks.iter().filter(|(_, mode, _)| is_table_only(*mode)).count();
         out.extend_from_slice(&(entries as u32).to_le_bytes());
         let mut put_lock = |space: SpaceId, mode: LockMode, key: &[u8]| {
@@ -183,7 +183,7 @@ impl<'a> Body<'a> {
         for (space, mode, key) in &self.locks {
             put_lock(*space, mode.row_mode(), key);
             if is_table_only(*mode) {
-                put_lock(TABLE_MODE_SPACE, LockMode::KeyShare, &[*mode as u8]);
+                put_lock(TABLE_MODE_SPACE, LockMode::KeyShare, &[mode.of_table() as u8]);
             }
         }
         let spans = self.reads.spaces.values().map(Vec::len).sum::<usize>();

@@ -382,7 +382,8 @@ impl Catalog {
     }
 
     /// Returns an object's entry, or `None` if it has the default owner and privileges.
-    pub(crate) fn stored_acl(&self, class: Oid, object: Oid) -> Option<&ObjectAcl> {
+    #[doc(hidden)]
+    pub fn stored_acl(&self, class: Oid, object: Oid) -> Option<&ObjectAcl> {
         self.acls.0.get(&(class, object))
     }
 

@@ -71,8 +71,6 @@ mod index;
 #[doc(hidden)]
 pub mod index_keys;
 #[doc(hidden)]
-pub mod index_locks;
-#[doc(hidden)]
 pub mod inheritance;
 mod internal_schemas;
 pub mod large_objects;

@@ -49,6 +49,18 @@ pub(crate) fn named_schemas(catalog: &Catalog, id: RowId, references: &BTreeSet<
     named.filter_map(|oid| Some(catalog.relation_by_oid(*oid)?.identity().0)).collect()
 }
 
+/// Returns the relations on which a sequence or view depends as it did before a change. They need no locks, because
+/// other transactions already see those dependencies.
+pub(crate) fn kept_relations(before: &Catalog, after: &Catalog, id: RowId) -> BTreeSet<Oid> {
+    let [old_owner, owner] = [before, after].map(|catalog| catalog.sequence(id.oid).and_then(|own| own.owned_by));
+    let [old_source, source] = [before, after].map(|catalog| catalog.view(id.oid).and_then(|own| own.source.as_ref()));
+    match (id.kind, owner, source) {
+        (Kind::Sequence, Some((table, _)), _) if owner == old_owner => BTreeSet::from([table]),
+        (Kind::View, _, Some(own)) if source == old_source => own.reads.iter().map(|read| read.oid).collect(),
+        _ => BTreeSet::new(),
+    }
+}
+
 /// Returns the extensions on which a row may depend.
 pub(crate) fn used_extensions(catalog: &Catalog, id: RowId, references: &BTreeSet<Oid>) -> Vec<Oid> {
     let mut names = BTreeSet::from_iter(references.iter().filter_map(|oid| match oid.0 {

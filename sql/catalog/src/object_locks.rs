@@ -22,7 +22,7 @@ use cairn_txn::{Lock, LockMode, Shard, TableLockMode, TableLockTag, Txn, TxnErro
 use crate::changes::{CurrentEdit, Impact, RowId, Uncommitted};
 use crate::edit::Edit;
 use crate::error::CatalogError;
-use crate::lock_dependencies::{indexed_routines, named_schemas, used_extensions};
+use crate::lock_dependencies::{indexed_routines, kept_relations, named_schemas, used_extensions};
 use crate::schema::{Oid, Table};
 use crate::snapshot::Catalog;
 use crate::spaces::{COUNTERS, DDL_LOCK_KEY, Kind};
@@ -58,8 +58,8 @@ impl ObjectLock {
         Self::new(Kind::Object as u8, database, Oid(0), "")
     }
 
-    /// The lock of the names of a table's indexes. Renaming one takes it instead of the table's lock.
-    pub fn index_names(database: Oid, table: Oid) -> Self {
+    /// The lock that ALTER INDEX and ALTER STATISTICS take instead of the table's lock. Its other DDL shares it.
+    pub fn table_parts(database: Oid, table: Oid) -> Self {
         Self::new(b'i', database, table, "")
     }
 
@@ -202,6 +202,7 @@ pub fn lock_changes(edit: &mut Edit<'_>, before: &Catalog) -> Result<BTreeSet<Oi
             }
             objects.extend(indexed_routines(before, table, old).into_iter().map(|routine| (routine, LockMode::Share)));
         }
+        new = &new - &kept_relations(before, &edit.catalog, id);
         used.extend(used_extensions(&edit.catalog, id, &new));
         used.extend(new);
     }

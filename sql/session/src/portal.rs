@@ -18,7 +18,7 @@ use cairn_sql_exec::transaction::handover::{Mobility, move_request};
 use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_types::encoding::Encoding;
 use cairn_sql_types::kernel::EvalContext;
-use cairn_sql_types::memory_quota::MemoryCharge;
+use cairn_sql_types::memory_quota::{MemoryCharge, MemoryQuota};
 use cairn_sql_types::user::UserKind;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, io, large};
 
@@ -197,10 +197,14 @@ pub(crate) fn check_new_statement(named: &NamedObjects, name: &str) -> Result<()
 
 /// Charges the memory of a statement or portal. The unnamed ones cannot accumulate, so they are free.
 #[inline]
-fn charge_named(backend: &Backend, name: &str, bytes: impl FnOnce() -> usize) -> Result<MemoryCharge, SqlError> {
+fn charge_named(
+    quota: impl FnOnce() -> MemoryQuota,
+    name: &str,
+    bytes: impl FnOnce() -> usize,
+) -> Result<MemoryCharge, SqlError> {
     let mut charge = MemoryCharge::default();
     if !name.is_empty() {
-        charge.add(&backend.memory_quota(), OBJECT_BYTES + bytes())?;
+        charge.add(&quota(), OBJECT_BYTES + bytes())?;
     }
     Ok(charge)
 }
@@ -210,7 +214,7 @@ fn charge_named(backend: &Backend, name: &str, bytes: impl FnOnce() -> usize) ->
 pub(crate) fn charge_statement(backend: &Backend, name: &str, prepared: &Prepared) -> Result<MemoryCharge, SqlError> {
     match backend.mobility == Mobility::OnCoordinator || backend.repeats_failures() {
         true => Ok(MemoryCharge::default()),
-        false => charge_named(backend, name, || prepared.text.len() * BYTES_PER_TEXT_BYTE),
+        false => charge_named(|| backend.memory_quota(), name, || prepared.text.len() * BYTES_PER_TEXT_BYTE),
     }
 }
 
@@ -330,7 +334,7 @@ pub(crate) fn store_portal(
     params: Vec<Datum>,
     formats: Formats,
 ) -> Result<(), SqlError> {
-    let memory = charge_named(backend, name, || row_bytes(&params))?;
+    let memory = charge_named(|| backend.memory_quota(), name, || row_bytes(&params))?;
     let portal =
         Portal { statement, params, formats, progress: PortalState::New, hold: false, micros: 0, _memory: memory };
     backend.session_state.get_mut().portals.insert(name, portal);

@@ -542,6 +542,7 @@ async fn run_lock_table(
             false => tables.clone(),
         };
         for table in tables {
+            let mode = if is_narrow && !table.is_distributed() { mode.without_indexes() } else { mode };
             locks::lock_table_explicitly(backend, table.oid, mode, wait, deadline).await?;
         }
         if revalidate::is_plan_current(backend, &prepared) {

@@ -25,7 +25,7 @@ pub struct Scratch {
     /// Whether statements lock the local partitions and referenced tables that they reach.
     #[doc(hidden)]
     pub locks_on_access: bool,
-    /// The partitions and indexes that a read without table locks has reached. It needs their locks if it takes the others.
+    /// The partitions that a read without table locks has reached. It needs their locks if it takes the others.
     #[doc(hidden)]
     pub unlocked_partitions: std::collections::BTreeSet<Oid>,
     /// The positions of the locks that the statement has added for referencing tables.

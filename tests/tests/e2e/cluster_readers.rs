@@ -69,6 +69,15 @@ fn follower_serves_read_only_queries() {
     writer.ok("create table large as select i, repeat('x', 100) from generate_series(1, 20000) i");
     until(&mut reader, "select count(*) from large", "20000");
 
+    // A rebuilt index has no entries at an older snapshot.
+    writer.ok("create index on a (v); update a set v = id");
+    until(&mut reader, "select id from a where v = 7", "7");
+    reader.ok("begin isolation level repeatable read; select id from a where v = 7");
+    writer.ok("reindex table a; update a set v = 1");
+    until(&mut Client::connect(port).expect("a second reader"), "select count(*) from a where v = 1", "100");
+    assert_eq!(reader.err("select id from a where v = 7"), "40001");
+    reader.ok("rollback");
+
     // A follower disconnects its readers when it becomes the leader. The port then serves the latest data.
     cluster.instances[leader].kill();
     let other = (leader + 2) % 3;

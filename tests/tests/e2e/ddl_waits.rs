@@ -1,10 +1,11 @@
-//! Which statements wait for each other on a server without shards, and what they see afterwards.
+//! Which statements wait for each other over local tables, and what they see afterwards.
 //!
 //! Each line of `ddl_waits.txt` has two statements, and a mark for each order in which they can run: `x` if the later
 //! one waits, `.` if it does not, `c` if it waits only in Cairn, and `p` if it waits only in PostgreSQL.
 
 use cairn_tests::{Client, Postgres, Server};
 
+use crate::concurrent_ddl::{PLACEMENT, SHARDED};
 use crate::lock_modes::assert_waits;
 
 const ATTACH: &str = "alter table p attach partition fresh for values from (40) to (50)";
@@ -18,8 +19,9 @@ fn sessions(connect: &dyn Fn() -> Client) -> [Client; 3] {
     })
 }
 
-fn check_recorded(own_mark: char, holder: &mut Client, other: &mut Client) {
-    for line in include_str!("ddl_waits.txt").lines() {
+/// Checks the lines that contain none of the words in `skipped`.
+fn check_recorded(own_mark: char, skipped: &[&str], holder: &mut Client, other: &mut Client) {
+    for line in include_str!("ddl_waits.txt").lines().filter(|line| !skipped.iter().any(|own| line.contains(own))) {
         let (marks, statements) = line.split_once(' ').expect("the marks");
         let (one, two) = statements.split_once(" | ").expect("two statements");
         for (mark, (first, second)) in marks.chars().zip([(one, two), (two, one)]) {
@@ -63,7 +65,7 @@ fn check_results_after_waits([a, b, observer]: &mut [Client; 3]) {
     a.ok("begin; select * from p where id = 1");
     b.ask("alter table p detach partition p2 concurrently");
     observer.until_session(b.key, "wait_event = 'virtualxid'");
-    observer.ok("begin; set local lock_timeout = 1; insert into p values (22, 0); commit");
+    observer.ok("insert into p values (22, 0)");
     a.ok("commit");
     assert_eq!(b.outcome(), "ok");
 }
@@ -94,7 +96,7 @@ fn check_template_copies([a, b, observer]: &mut [Client; 3], mut in_template: Cl
 fn postgresql_has_the_recorded_waits() {
     let postgres = Postgres::start();
     let mut clients = sessions(&|| postgres.connect());
-    check_recorded('p', &mut postgres.connect(), &mut postgres.connect());
+    check_recorded('p', &[], &mut postgres.connect(), &mut postgres.connect());
     check_results_after_waits(&mut clients);
 }
 
@@ -102,11 +104,24 @@ fn postgresql_has_the_recorded_waits() {
 fn statements_wait_as_recorded() {
     let server = Server::start(&[]);
     let mut clients = sessions(&|| server.connect());
-    check_recorded('c', &mut server.connect(), &mut server.connect());
+    check_recorded('c', &[], &mut server.connect(), &mut server.connect());
     check_results_after_waits(&mut clients);
     assert_eq!(clients[0].ok("check table p").text(), "");
     clients[0].ok("create database source");
     check_template_copies(&mut clients, Client::connect_to(server.port(), "source").expect("a session"));
+}
+
+#[test]
+fn local_tables_have_the_same_waits_beside_shards() {
+    /// With shards, these exclude all other DDL of their database.
+    const SERIAL: [&str; 5] = ["publication", "alter schema", "extension", "collation", "operator"];
+    let server = Server::start(&SHARDED);
+    let mut clients = sessions(&|| server.connect());
+    clients[0].ok(&format!("create table sharded (id int primary key) {PLACEMENT}"));
+    check_recorded('c', &SERIAL, &mut server.connect(), &mut server.connect());
+    check_results_after_waits(&mut clients);
+    // This also changes a publication.
+    clients[0].ok("drop table heap cascade");
 }
 
 #[test]
@@ -158,7 +173,12 @@ fn concurrent_changes_leave_a_whole_catalog() {
     a.ok("begin; alter schema renamed rename to s3");
     b.ok("create view late as table renamed.t");
     a.ok("commit");
+    a.ok("begin; create index on t (word); alter table numbered rename to counted");
+    b.ok("reindex table t; alter sequence numbered_id_seq restart 7; table stored");
+    a.ok("commit; insert into counted default values; insert into t values (1, 'a')");
     for (first, second, outcome) in [
+        ("alter table counted rename id to key", "refresh materialized view stored", "ok"),
+        ("alter index t_n_idx rename to by_n", "alter table t add a int", "ok"),
         ("alter publication pub add table t", "alter publication pub add table child", "ok"),
         ("create publication new", "create publication new", "42710"),
         ("create index i on t using gin (word gin_trgm_ops)", "drop extension pg_trgm", "2BP01"),
@@ -176,6 +196,10 @@ fn concurrent_changes_leave_a_whole_catalog() {
         let query = "select concat_ws(' ', (select string_agg(concat(e, n), ',' order by n) from s3.new where word = 'a'),
             (select w from w), (select sum(n) from p), (select count(*) from pg_publication_rel), pg_get_viewdef('v') || pg_get_viewdef('late') ~ 's3.*s3')";
         assert_eq!(client.ok(query).value(), "z1,z2 (2,z) 73 3 t");
+        let query = "select id, a, to_regclass('by_n') from stored, t where pg_get_viewdef('stored') ~ 'counted'";
+        assert_eq!(client.ok(query).rows, client.ok("values (7, null, 'by_n')").rows);
+        client.ok("rollback");
+        assert_eq!(client.ok("check table t").text(), "");
     };
     check(server.connect());
     server.kill();
@@ -187,19 +211,21 @@ fn concurrent_changes_leave_a_whole_catalog() {
 fn a_dump_keeps_its_snapshot_beside_reindex() {
     let server = Server::start(&[]);
     let [mut a, mut b, mut observer] = sessions(&|| server.connect());
-    b.ok("insert into t values (1, 'old'); create unique index on t (word); create table r (word text references t (word))");
+    b.ok("insert into t values (1, 'old'); create unique index on t (word);
+        create table r (word text references t (word))");
     a.ok("begin isolation level repeatable read read only; select from heap; lock t in access share mode");
     b.ok("update t set word = 'new'; reindex table t");
-    a.ok("copy t to stdout");
+    a.ok("lock t in access share mode nowait; copy t to stdout");
     assert_eq!(a.ok("select word from t where n = 1").value(), "old");
     a.ok("commit");
-    for (first, second) in [
-        ("reindex table t", "insert into r values ('new')"),
-        ("insert into r values ('new')", "reindex table t"),
-        ("reindex table t", "check table t"),
-    ] {
+    for (first, second) in
+        [("reindex table t", "insert into r values ('new')"), ("insert into r values ('new')", "reindex table t")]
+    {
         assert_eq!(outcome_after([&mut a, &mut b, &mut observer], first, second), "ok", "{second}");
     }
+    a.ok("begin; reindex table t");
+    assert_waits(&mut b, "check table t", true, "reindex table t");
+    a.ok("commit");
     for (first, then) in [("table t", "update t set n = 2"), ("update t set n = 3", "table t")] {
         a.ok(&format!("begin; {first}"));
         b.ask("reindex table t");
@@ -208,4 +234,85 @@ fn a_dump_keeps_its_snapshot_beside_reindex() {
         assert_eq!(b.outcome(), "ok", "{first}");
     }
     assert_eq!(a.ok("check table t").text(), "");
+}
+
+#[test]
+fn queries_find_their_rows_in_a_rebuilt_partition_index() {
+    const QUERY: &str = "select id from over_p where n = 1";
+    let server = Server::start(&["instance.history.seconds=3600"]);
+    let [mut a, mut b, mut old] = sessions(&|| server.connect());
+    a.ok("create index on p (n)");
+    let before = a.ok("select cairn_tx()").text();
+    old.ok("begin isolation level repeatable read; table heap");
+    for executor in ["short", "analytics"] {
+        b.ok(&format!("set cairn.executor = {executor}; {QUERY}"));
+        b.ok("begin");
+        a.ok("begin; reindex table p1");
+        let process = b.key;
+        std::thread::scope(|scope| {
+            let waiting = scope.spawn(|| b.ok(QUERY).text());
+            server.connect().until_blocked(process);
+            a.ok("commit");
+            assert_eq!(waiting.join().expect("the query completes"), "1", "{executor}");
+        });
+        b.ok("commit");
+    }
+    a.ok("update p set n = 0");
+    for executor in ["short", "analytics"] {
+        assert_eq!(old.ok(&format!("set cairn.executor = {executor}; {QUERY}")).value(), "1");
+    }
+    assert_eq!(a.ok(&format!("{QUERY} before {before}")).value(), "1");
+}
+
+/// Each wait for an uncommitted dependent prevents damage that PostgreSQL 15 allows. A case has the two statements, the
+/// outcome of the second one in Cairn, and a query that is true after the damage.
+const DEPENDENTS: [(&str, &str, &str, &str); 7] = [
+    ("create table new (a e)", "drop type e", "2BP01", MISSING_TYPE),
+    ("create table new (a citext)", "drop extension citext", "2BP01", MISSING_TYPE),
+    (
+        "create index new on t using gin (word gin_trgm_ops)",
+        "drop extension pg_trgm",
+        "2BP01",
+        "select indclass[0] not in (select oid from pg_opclass) from pg_index where indexrelid = 'new'::regclass",
+    ),
+    ("create table new (a text collate c)", "drop collation c", "2BP01", MISSING_COLLATION),
+    ("create view new as select word collate c a from t", "drop collation c", "2BP01", MISSING_COLLATION),
+    (
+        "create table new (a d); insert into new values (null)",
+        "alter domain d set not null",
+        "23502",
+        "select a is null and typnotnull from new, pg_type where typname = 'd'",
+    ),
+    (
+        "insert into t values (1); create index on t (h(n))",
+        "create or replace function h(int) returns int immutable language plpgsql as 'begin return 2; end'",
+        "ok",
+        "set enable_seqscan = off; select not exists (select from t where h(n) = 2)",
+    ),
+];
+const MISSING_TYPE: &str = "select atttypid not in (select oid from pg_type) from pg_attribute where attrelid = 'new'::regclass and attnum = 1";
+const MISSING_COLLATION: &str = "select attcollation not in (select oid from pg_collation) from pg_attribute
+    where attrelid = 'new'::regclass and attnum = 1";
+
+#[test]
+fn waits_for_dependents_prevent_the_damage_that_postgresql_allows() {
+    const RESET: &str = "drop schema public cascade; create schema public; create table t (n int, word text);
+        create type e as enum (); create domain d int; create collation c (locale = 'C');
+        create extension citext; create extension pg_trgm;
+        create function h(int) returns int immutable language plpgsql as 'begin return 1; end'";
+    let (server, postgres) = (Server::start(&[]), Postgres::start());
+    let [mut a, mut b, mut observer] = [(); 3].map(|()| server.connect());
+    let [mut one, mut other] = [(); 2].map(|()| postgres.connect());
+    other.ok("set lock_timeout = '20s'");
+    for (first, second, outcome, is_damaged) in DEPENDENTS {
+        a.ok(RESET);
+        assert_eq!(outcome_after([&mut a, &mut b, &mut observer], first, second), outcome);
+        assert_eq!(a.ok(is_damaged).value(), "f");
+
+        one.ok(RESET);
+        one.ok(&format!("begin; {first}"));
+        other.ok(second);
+        one.ok("commit");
+        assert_eq!(one.ok(is_damaged).value(), "t");
+    }
 }

@@ -33,9 +33,13 @@ create function g(int) returns int immutable return 1;
 create function negate() returns trigger language plpgsql as 'begin new.n = -new.n; return new; end';
 create table t (n int, word text);
 create index on t (n);
+create statistics st on n, word from t;
+create table numbered (id serial);
+create materialized view stored as table numbered;
 create table heap (n d);
 create schema s;
 create table s.t (n int);
+create view over_s as table s.t;
 create publication pub for table heap;
 create function total() returns int language plpgsql as $$
 declare r record; total int = 0;

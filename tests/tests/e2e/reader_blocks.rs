@@ -132,9 +132,10 @@ fn reads_on_a_reader_core_are_validated() {
 fn ddl_waits_for_open_blocks() {
     let mut db = Fixture::new();
     let mut ddl = db.server.connect();
-    db.admin.ok("create type mood as enum ('calm'); alter table t add m mood");
+    db.admin.ok("create type mood as enum ('calm'); alter table t add m mood; create index on t (n)");
     for (command, end) in [
         ("alter table t add a int", "commit"),
+        ("reindex table t", "commit"),
         ("drop type mood cascade", "rollback"),
         ("alter table t drop a", "update t set n = 1; commit"),
     ] {

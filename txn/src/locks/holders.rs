@@ -19,7 +19,9 @@ pub(super) struct Holders {
 struct Many {
     modes: FxHashMap<TxnId, TableLockMode>,
     /// The number of holders in each mode.
-    counts: [u32; 8],
+    counts: [u32; TableLockMode::COUNT],
+    /// One bit for each mode that has holders.
+    held: u16,
 }
 
 impl Holders {
@@ -54,9 +56,11 @@ impl Holders {
     /// Returns whether another holder conflicts with `wanted`. `own` is the mode that the requester already holds.
     pub(super) fn block(&self, wanted: TableLockMode, own: Option<TableLockMode>) -> bool {
         let count: u32 = match &self.many {
+            Some(many) if many.held & wanted.conflict_mask() == 0 => 0,
             Some(many) => {
-                let conflicting = TableLockMode::ALL.into_iter().filter(|mode| wanted.conflicts(*mode));
-                conflicting.map(|mode| many.counts[mode as usize]).sum()
+                let conflicting =
+                    (0..TableLockMode::COUNT).filter(|mode| wanted.conflict_mask() & (1u16 << *mode) != 0);
+                conflicting.map(|mode| many.counts[mode]).sum()
             }
             None => self.few.iter().map(|(_, mode)| u32::from(wanted.conflicts(*mode))).sum(),
         };
@@ -77,9 +81,13 @@ impl Many {
         };
         if let Some(before) = before {
             self.counts[before as usize] -= 1;
+            if self.counts[before as usize] == 0 {
+                self.held &= !(1 << before as u8);
+            }
         }
         if let Some(mode) = mode {
             self.counts[mode as usize] += 1;
+            self.held |= 1 << mode as u8;
         }
     }
 }

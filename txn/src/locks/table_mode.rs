@@ -1,4 +1,7 @@
 //! PostgreSQL's table lock modes. As in PostgreSQL, the lock table represents each row lock mode by one of them.
+//!
+//! PostgreSQL also locks each index. Here a table's lock covers its indexes, so that a query needs only one. Six further
+//! modes distinguish the holders that use no index, and those that rebuild them.
 
 use super::mode::LockMode;
 
@@ -21,10 +24,22 @@ pub enum TableLockMode {
     Exclusive,
     /// Excludes everything.
     AccessExclusive,
+    /// ACCESS SHARE that admits REINDEX.
+    AccessShareWithoutIndexes,
+    /// ROW SHARE that admits REINDEX.
+    RowShareWithoutIndexes,
+    /// SHARE that admits REINDEX.
+    ShareWithoutIndexes,
+    /// SHARE that also excludes all users of the indexes.
+    Reindex,
+    /// The union of [`Self::Reindex`] and SHARE ROW EXCLUSIVE.
+    ReindexShareRowExclusive,
+    /// The union of [`Self::Reindex`] and EXCLUSIVE.
+    ReindexExclusive,
 }
 
 impl TableLockMode {
-    /// All modes, in PostgreSQL's order.
+    /// PostgreSQL's modes, in its order.
     pub const ALL: [Self; 8] = [
         Self::AccessShare,
         Self::RowShare,
@@ -36,18 +51,59 @@ impl TableLockMode {
         Self::AccessExclusive,
     ];
 
+    /// The number of variants.
+    pub(super) const COUNT: usize = Self::ReindexExclusive as usize + 1;
+
+    fn variants() -> impl Iterator<Item = Self> {
+        let without_indexes =
+            [Self::AccessShareWithoutIndexes, Self::RowShareWithoutIndexes, Self::ShareWithoutIndexes];
+        let reindex = [Self::Reindex, Self::ReindexShareRowExclusive, Self::ReindexExclusive];
+        Self::ALL.into_iter().chain(without_indexes).chain(reindex)
+    }
+
     /// Returns one bit for each conflicting mode. The lowest bit is ACCESS SHARE.
     #[inline]
-    const fn conflict_mask(self) -> u8 {
+    pub(super) const fn conflict_mask(self) -> u16 {
         match self {
-            Self::AccessShare => 0b1000_0000,
-            Self::RowShare => 0b1100_0000,
-            Self::RowExclusive => 0b1111_0000,
-            Self::ShareUpdateExclusive => 0b1111_1000,
-            Self::Share => 0b1110_1100,
-            Self::ShareRowExclusive => 0b1111_1100,
-            Self::Exclusive => 0b1111_1110,
-            Self::AccessExclusive => 0b1111_1111,
+            Self::AccessShare => 0b11_1000_1000_0000,
+            Self::RowShare => 0b11_1000_1100_0000,
+            Self::RowExclusive => 0b11_1100_1111_0000,
+            Self::ShareUpdateExclusive => 0b11_1100_1111_1000,
+            Self::Share => 0b11_1000_1110_1100,
+            Self::ShareRowExclusive => 0b11_1100_1111_1100,
+            Self::Exclusive => 0b11_1110_1111_1110,
+            Self::AccessExclusive => 0b11_1111_1111_1111,
+            Self::AccessShareWithoutIndexes => 0b00_0000_1000_0000,
+            Self::RowShareWithoutIndexes => 0b10_0000_1100_0000,
+            Self::ShareWithoutIndexes => 0b11_0000_1110_1100,
+            Self::Reindex => 0b11_1000_1111_1111,
+            Self::ReindexShareRowExclusive => 0b11_1100_1111_1111,
+            Self::ReindexExclusive => 0b11_1110_1111_1111,
+        }
+    }
+
+    /// Returns the mode of the table itself, which is one of [`Self::ALL`].
+    #[inline]
+    #[must_use]
+    pub const fn of_table(self) -> Self {
+        match self {
+            Self::AccessShareWithoutIndexes => Self::AccessShare,
+            Self::RowShareWithoutIndexes => Self::RowShare,
+            Self::ShareWithoutIndexes | Self::Reindex => Self::Share,
+            Self::ReindexShareRowExclusive => Self::ShareRowExclusive,
+            Self::ReindexExclusive => Self::Exclusive,
+            mode => mode,
+        }
+    }
+
+    /// Returns the mode for a holder that uses no index. The other modes conflict with REINDEX anyway.
+    #[must_use]
+    pub const fn without_indexes(self) -> Self {
+        match self {
+            Self::AccessShare => Self::AccessShareWithoutIndexes,
+            Self::RowShare => Self::RowShareWithoutIndexes,
+            Self::Share => Self::ShareWithoutIndexes,
+            mode => mode,
         }
     }
 
@@ -66,12 +122,17 @@ impl TableLockMode {
     /// Returns the mode that conflicts with exactly the modes that `self` or `other` conflicts with.
     #[inline]
     #[must_use]
-    pub const fn union(self, other: Self) -> Self {
+    pub fn union(self, other: Self) -> Self {
         match (self.covers(other), other.covers(self)) {
             (true, _) => self,
             (_, true) => other,
-            _ => Self::ShareRowExclusive,
+            _ => Self::with_mask(self.conflict_mask() | other.conflict_mask()),
         }
+    }
+
+    #[cold]
+    fn with_mask(mask: u16) -> Self {
+        Self::variants().find(|mode| mode.conflict_mask() == mask).expect("each union is a mode")
     }
 
     /// Returns whether this is one of the three modes of queries and writes, which do not conflict with each other.
@@ -106,13 +167,14 @@ impl TableLockMode {
             Self::ShareRowExclusive => ("ShareRowExclusiveLock", "SHARE ROW EXCLUSIVE"),
             Self::Exclusive => ("ExclusiveLock", "EXCLUSIVE"),
             Self::AccessExclusive => ("AccessExclusiveLock", "ACCESS EXCLUSIVE"),
+            _ => self.of_table().spellings(),
         }
     }
 
     /// Returns the strongest row lock mode that it covers.
     #[inline]
     pub(crate) const fn row_mode(self) -> LockMode {
-        match self {
+        match self.of_table() {
             Self::AccessShare => LockMode::KeyShare,
             Self::Exclusive => LockMode::NoKeyUpdate,
             Self::AccessExclusive => LockMode::Update,
@@ -152,9 +214,10 @@ mod tests {
 
     #[test]
     fn conflicts_are_symmetric_and_unions_are_exact() {
-        for one in TableLockMode::ALL {
-            for other in TableLockMode::ALL {
+        for one in TableLockMode::variants() {
+            for other in TableLockMode::variants() {
                 assert_eq!(one.conflicts(other), other.conflicts(one));
+                assert!(one.conflicts(other) || !one.of_table().conflicts(other.of_table()));
                 assert_eq!(one.union(other).conflict_mask(), one.conflict_mask() | other.conflict_mask());
             }
         }

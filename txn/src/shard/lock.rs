@@ -135,7 +135,7 @@ fn request_lock(
     if state.writes.created(space) {
         return Ok(Lock::Granted);
     }
-    if Into::<TableLockMode>::into(mode) == TableLockMode::AccessExclusive
+    if TableLockMode::AccessShare.conflicts(mode.into())
         && let Some(table) = shard.readers.table_of(space, key)
     {
         Readers::close_table(shard, space, table);

@@ -7,7 +7,6 @@ use cairn_sql_binder::ddl::{AlterTable, CollationDdl, Ddl, NewForeignKey};
 use cairn_sql_binder::partition::PartitionAction;
 use cairn_sql_binder::tree::Expr;
 use cairn_sql_catalog::comment::class;
-use cairn_sql_catalog::index_locks::IndexLock;
 use cairn_sql_catalog::object_locks::ObjectLock;
 use cairn_sql_catalog::remote_ddl::depends_on_role;
 use cairn_sql_catalog::schema::{Relation, Table, TableKey};
@@ -40,7 +39,7 @@ pub(super) enum Request {
 pub(super) struct LockPlan {
     /// The locks in the order of their requests.
     pub(super) requests: Vec<Request>,
-    /// The tables that it changes without excluding their readers, and its [`narrow_locks::independent_object`].
+    /// The tables that it changes without excluding their readers, and the objects whose dependents it leaves alone.
     pub(super) compatible: Vec<Oid>,
     /// Those of them to which it adds at most an index.
     pub(super) additive: Vec<Oid>,
@@ -63,11 +62,11 @@ impl LockPlan {
         let mut named = changed_tables(catalog, ddl);
         let is_plain = !named.iter().any(|table| table.is_temporary() || has_remote_role_check(table));
         let is_concurrent = is_plain && is_concurrent(ddl, &prepared.text);
-        let has_index_locks = is_narrow && is_plain && !named.iter().any(|table| table.is_distributed());
-        let rebuilds_indexes = has_index_locks && !is_concurrent && matches!(ddl, Ddl::Reindex { .. });
+        let is_local = is_narrow && is_plain && !named.iter().any(|table| table.is_distributed());
         let mode = match table_mode(catalog, ddl, is_concurrent) {
             _ if !is_plain => AccessExclusive,
-            _ if rebuilds_indexes => Share,
+            AccessExclusive if is_local && matches!(ddl, Ddl::Reindex { .. }) => TableLockMode::Reindex,
+            Share if is_local && matches!(ddl, Ddl::CreateIndex { .. }) => Share.without_indexes(),
             AccessExclusive if is_narrow && narrow_locks::admits_readers(ddl) => Share,
             mode => mode,
         };
@@ -87,6 +86,7 @@ impl LockPlan {
             tables.extend(own.iter().map(|table| (*table, mode)));
             tables.extend(narrow_locks::related_locks(catalog, ddl, &own));
             compatible.extend(narrow_locks::independent_object(catalog, ddl));
+            compatible.extend(narrow_locks::reworded_views(catalog, ddl));
             if mode != AccessExclusive && !narrow_locks::admits_readers(ddl) {
                 compatible.extend(own.iter().copied());
                 if matches!(ddl, Ddl::CreateIndex { table, .. } if !table.is_partitioned()) {
@@ -133,22 +133,24 @@ impl LockPlan {
         {
             tables.extend(catalog.table(subject.object).map(|table| (table.oid, ShareUpdateExclusive)));
         }
-        for used in prepared.tables().iter().filter(|used| !changed.contains(&used.table)) {
-            tables.push((used.table, if used.write { RowExclusive } else { AccessShare }));
+        // A statement that runs a query locks its tables again.
+        let read_mode = if is_local { AccessShare.without_indexes() } else { AccessShare };
+        let is_needed = |table: Oid| !(changed.contains(&table) || is_narrow && is_behind_view(ddl, table));
+        for used in prepared.tables().iter().filter(|used| is_needed(used.table)) {
+            tables.push((used.table, if used.write { RowExclusive } else { read_mode }));
         }
-        let renames_index = has_index_locks && mode == ShareUpdateExclusive && matches!(ddl, Ddl::Rename { .. });
-        let names = index_name_locks(catalog, &tables, renames_index);
-        if renames_index {
+        let changes_part = is_local && mode == ShareUpdateExclusive && changes_only_part(ddl);
+        let parts = part_locks(catalog, ddl, &tables, changes_part);
+        if changes_part {
             tables.clear();
         }
-        let indexes = index_locks(catalog, &tables, rebuilds_indexes);
-        let tables = indexes.into_iter().chain(tables).map(|(table, mode)| Request::Table(table, mode));
+        let tables = tables.into_iter().map(|(table, mode)| Request::Table(table, mode));
         let replaced = Vec::from_iter(compatible.iter().copied().filter(|table| !additive.contains(table)));
         let is_alone = match is_narrow {
             true => publishes_ddl(catalog) || narrow_locks::locks_database(catalog, ddl),
             false => locks_database(catalog, ddl, has_shards),
         };
-        let objects = object_locks(catalog, ddl, &replaced, is_alone).into_iter().chain(names);
+        let objects = object_locks(catalog, ddl, &replaced, is_alone).into_iter().chain(parts);
         let requests = tables.chain(objects.map(|(lock, mode)| Request::Object(lock, mode))).collect();
         Self { requests, compatible, additive, deferred, is_concurrent, is_narrow }
     }
@@ -162,24 +164,34 @@ impl LockPlan {
     }
 }
 
-/// Returns the [index locks](cairn_sql_catalog::index_locks) that precede these table locks. A REINDEX that waits for
-/// a reader thus does not block that reader's writes.
-fn index_locks(catalog: &Catalog, tables: &[(Oid, TableLockMode)], rebuilds: bool) -> Vec<(Oid, TableLockMode)> {
-    let in_mode = |wanted: TableLockMode| {
-        tables.iter().filter(move |(_, mode)| *mode == wanted).filter_map(|(oid, _)| catalog.table(*oid))
-    };
-    match rebuilds {
-        true => in_mode(Share).flat_map(|table| &table.indexes).map(|index| (index.oid, AccessExclusive)).collect(),
-        // VALIDATE CONSTRAINT reads the referenced key.
-        false => in_mode(RowShare).filter_map(|table| Some((IndexLock::of(table)?.index, AccessShare))).collect(),
+/// Returns whether a new view reads a table only through other views, whose own locks protect it.
+fn is_behind_view(ddl: &Ddl, table: Oid) -> bool {
+    let Ddl::CreateView { view, .. } = ddl else { return false };
+    view.source.as_ref().is_some_and(|source| source.reads.iter().all(|read| read.oid != table))
+}
+
+/// Returns whether a statement in mode SHARE UPDATE EXCLUSIVE only alters an index or a statistics object.
+fn changes_only_part(ddl: &Ddl) -> bool {
+    match ddl {
+        Ddl::Statistics { changes, .. } => changes.iter().all(|own| own.before.is_some() && own.after.is_some()),
+        _ => matches!(ddl, Ddl::Rename { .. } | Ddl::SetIndexOptions { .. }),
     }
 }
 
-/// Returns the locks by which other DDL waits for the renaming of an index before it blocks the table.
-fn index_name_locks(catalog: &Catalog, tables: &[(Oid, TableLockMode)], renames: bool) -> Vec<(ObjectLock, LockMode)> {
-    let mode = if renames { LockMode::Update } else { LockMode::Share };
+/// Returns the locks by which other DDL waits for such a statement before it blocks the table.
+fn part_locks(
+    catalog: &Catalog,
+    ddl: &Ddl,
+    tables: &[(Oid, TableLockMode)],
+    changes_part: bool,
+) -> Vec<(ObjectLock, LockMode)> {
+    // These lock a table without changing its definition.
+    if matches!(ddl, Ddl::Comment { .. } | Ddl::Publication { .. }) {
+        return Vec::new();
+    }
+    let mode = if changes_part { LockMode::Update } else { LockMode::Share };
     let changed = tables.iter().filter(|(_, own)| !own.is_weak());
-    changed.map(|(table, _)| (ObjectLock::index_names(catalog.home.database, *table), mode)).collect()
+    changed.map(|(table, _)| (ObjectLock::table_parts(catalog.home.database, *table), mode)).collect()
 }
 
 /// Returns the parent and the new partition of an ATTACH PARTITION that can check the rows while the parent is in use.

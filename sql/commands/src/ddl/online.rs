@@ -17,7 +17,7 @@ use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::failure::{Failure, txn_error};
 use cairn_sql_exec::transaction::locks;
 use cairn_sql_types::{SqlError, SqlState};
-use cairn_txn::{LockMode, SavepointId, Shard, Wait};
+use cairn_txn::{LockMode, SavepointId, Shard, Txn, Wait};
 
 /// The lock timeout of each attempt. It bounds how long other users of the table queue behind the move.
 const LOCK_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(300);
@@ -105,7 +105,7 @@ pub async fn lock_tables_with_backoff(
         if !should_retry {
             return Err(refused.into());
         }
-        release_locks_since(backend, before)?;
+        backend.with_txn(|shard, txn| release_locks_since(shard, txn, before))?;
         backend.interruptible(deadline, backend.core.sleep(LOCK_RETRY_DELAY)).await?;
     }
 }
@@ -118,14 +118,12 @@ pub async fn wait_for_table_users(
 ) -> Result<(), Failure> {
     let before = backend.with_txn(Shard::savepoint);
     lock_tables_with_backoff(backend, std::slice::from_ref(table), deadline, async |_| Ok(())).await?;
-    Ok(release_locks_since(backend, before)?)
+    Ok(backend.with_txn(|shard, txn| release_locks_since(shard, txn, before))?)
 }
 
 /// Releases the table locks taken since the savepoint.
-fn release_locks_since(backend: &mut Backend, before: SavepointId) -> Result<(), SqlError> {
-    backend
-        .with_txn(|shard, txn| shard.rollback_to(txn, before).and_then(|()| shard.release(txn, before)))
-        .map_err(txn_error)
+fn release_locks_since(shard: &mut Shard, txn: &mut Txn, before: SavepointId) -> Result<(), SqlError> {
+    shard.rollback_to(txn, before).and_then(|()| shard.release(txn, before)).map_err(txn_error)
 }
 
 async fn lock_tables_in_order(

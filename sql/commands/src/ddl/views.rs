@@ -102,7 +102,7 @@ impl DdlContext<'_> {
             Some(Relation::Table(table)) => {
                 let populated = table.materialized().is_some_and(|query| query.populated);
                 let kind = TableKind::Materialized(Arc::new(Materialized { view: Arc::new(view), populated }));
-                self.edit.put_table(Table { kind, ..(*table).clone() }).map_err(stop_from_catalog_error).map(drop)
+                self.edit.put_query_text(Table { kind, ..(*table).clone() }).map_err(stop_from_catalog_error).map(drop)
             }
             _ => self.edit.put_view(view).map_err(stop_from_catalog_error).map(drop),
         }

@@ -9,7 +9,6 @@ use cairn_sql_analytics::{Measured, PreparedQuery};
 use cairn_sql_binder::tree::{ConflictAction, OutputColumn, Query, Statement};
 use cairn_sql_binder::utility::{CopySource, DatabaseCommand, Discard, Utility};
 use cairn_sql_binder::{Bound, TableUse};
-use cairn_sql_catalog::index_locks::IndexLock;
 use cairn_sql_catalog::schema::{ForeignAction, ForeignKey, Table};
 use cairn_sql_catalog::trigger::Event;
 use cairn_sql_catalog::{Catalog, Oid};
@@ -73,8 +72,6 @@ pub struct Prepared {
     pub(crate) routine_calls: OnceCell<crate::execute::remote_routines::RoutineCalls>,
     /// See [`Self::foreign_key_tables`].
     foreign_key_tables: OnceCell<Vec<(Oid, TableLockMode)>>,
-    /// See [`Self::index_locks`].
-    index_locks: OnceCell<[Vec<IndexLock>; 2]>,
     /// Its entry in `pg_stat_statements`.
     pub(crate) statistics_entry: CachedEntry,
     /// Whether it has constant expressions to fold.
@@ -133,7 +130,6 @@ impl Prepared {
             calls_triggers: OnceCell::new(),
             routine_calls: OnceCell::new(),
             foreign_key_tables: OnceCell::new(),
-            index_locks: OnceCell::new(),
             statistics_entry: RefCell::default(),
             has_constants: OnceCell::new(),
             runs_on_reader: OnceCell::new(),
@@ -282,29 +278,24 @@ impl Prepared {
         })
     }
 
-    /// Returns the index locks of the tables that it only reads: its own, and those of [`Self::foreign_key_tables`].
-    pub(crate) fn index_locks(&self, catalog: impl FnOnce() -> Arc<Catalog>) -> &[Vec<IndexLock>; 2] {
-        self.index_locks.get_or_init(|| {
-            let catalog = catalog();
-            // COPY of a table reads it in key order. The condition of a policy could use an index.
-            if let Some(Statement::Utility(utility)) = self.statement()
-                && let Utility::Copy(copy) = &**utility
-                && let CopySource::Table(table, _) = &copy.source
-                && !catalog.all_acls().any(|acl| acl.row_security.enabled && acl.subject().1 == table.oid)
-            {
-                return Default::default();
-            }
-            let lock = |(table, mode): (Oid, TableLockMode)| {
-                IndexLock::of(catalog.table(table).filter(|_| mode != TableLockMode::RowExclusive)?)
-            };
-            let key_tables = self.foreign_key_tables(|| catalog.clone()).iter().copied();
-            [self.table_locks().filter_map(lock).collect(), key_tables.filter_map(lock).collect()]
-        })
+    /// Returns whether [`Self::foreign_key_tables`] is known to be empty.
+    #[inline]
+    pub(crate) fn has_no_foreign_key_tables(&self) -> bool {
+        self.foreign_key_tables.get().is_some_and(Vec::is_empty)
     }
 
     /// Makes a fragment of a write, which only reads, skip the locks of [`Self::foreign_key_tables`].
     pub(crate) fn without_foreign_key_tables(self) -> Self {
         Self { foreign_key_tables: OnceCell::from(Vec::new()), ..self }
+    }
+
+    /// Returns the table of a `COPY table TO`.
+    #[inline]
+    pub(crate) fn exported_table(&self) -> Option<Oid> {
+        let Statement::Utility(utility) = self.statement()? else { return None };
+        let Utility::Copy(copy) = &**utility else { return None };
+        let CopySource::Table(table, _) = &copy.source else { return None };
+        (!copy.from).then_some(table.oid)
     }
 
     /// Returns the notices that the binder issued.

@@ -42,7 +42,7 @@ impl Backend {
                     self,
                     decoded.isolation,
                     decoded.access(),
-                    storage_access(self, decoded.access()),
+                    storage_access(self.temporary_objects().is_some(), decoded.access()),
                 )?,
             };
             active.has_forced_access = access.is_some();
@@ -64,8 +64,8 @@ pub fn newest_acknowledged(backend: &Backend) -> LogIndex {
 
 /// Returns the access mode for the transaction layer. READ ONLY allows writes to temporary tables, so if the
 /// session has any, each statement is checked instead.
-fn storage_access(backend: &Backend, access: Access) -> Access {
-    if backend.temporary_objects().is_some() { Access::ReadWrite } else { access }
+fn storage_access(has_temporary_objects: bool, access: Access) -> Access {
+    if has_temporary_objects { Access::ReadWrite } else { access }
 }
 
 /// Returns the local isolation level that implements the SQL level.
@@ -121,7 +121,8 @@ pub fn begin_block(backend: &mut Backend, modes: &TransactionModes, client: &mut
                 Some(read_only) => decoded.granted_access(read_only),
                 None => decoded.access(),
             };
-            let mut active = begin_transaction(backend, isolation, access, storage_access(backend, access))?;
+            let storage = storage_access(backend.temporary_objects().is_some(), access);
+            let mut active = begin_transaction(backend, isolation, access, storage)?;
             active.deferrable = modes.deferrable.unwrap_or(false);
             backend.state = TransactionState::Block(active);
         }
@@ -243,7 +244,8 @@ pub fn rollback_block(backend: &mut Backend, chain: bool, client: &mut impl Clie
 
 fn begin_chained(backend: &mut Backend, next: Option<Characteristics>) -> Result<(), SqlError> {
     if let Some(next) = next {
-        let mut active = begin_transaction(backend, next.isolation, next.access, storage_access(backend, next.access))?;
+        let storage = storage_access(backend.temporary_objects().is_some(), next.access);
+        let mut active = begin_transaction(backend, next.isolation, next.access, storage)?;
         (active.deferrable, active.chained) = (next.deferrable, true);
         backend.state = TransactionState::Block(active);
     }

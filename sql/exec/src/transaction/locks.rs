@@ -9,10 +9,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
-use cairn_sql_catalog::index_locks::IndexLock;
+use cairn_sql_catalog::changes::compatible_table;
+use cairn_sql_catalog::comment::class;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::spaces::table_lock_key;
-use cairn_sql_catalog::{Oid, edit};
+use cairn_sql_catalog::{Catalog, Oid, edit};
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Lock, LockMode, Shard, SpaceId, TableLockMode, TableLockTag, Ticket, Txn, TxnError, Wait};
 
@@ -26,7 +27,6 @@ use crate::plan::prepared::Prepared;
 use crate::plan::{prepare, revalidate};
 use crate::time_travel;
 use crate::transaction::old_snapshot::OldSnapshot;
-use crate::transaction::partition_locks::locks_on_access;
 use crate::transaction::{in_doubt, on_reader, table_locks};
 
 /// The order in which online table moves lock tables. An order opposite to the application's would deadlock on every
@@ -137,9 +137,8 @@ pub fn try_lock_statement_tables(backend: &mut Backend, prepared: &Prepared) -> 
     if backend.core.is_coordinator() {
         return table_locks::lock_statement(backend, prepared).map(|()| None);
     }
-    let [own_indexes, key_indexes] = prepared.index_locks(|| backend.catalog());
     if backend.repeats_failures() {
-        return on_reader::lock_tables(&backend.core, &backend.connection, prepared, own_indexes).map(|()| None);
+        return on_reader::lock_tables(&backend.core, &backend.connection, prepared).map(|()| None);
     }
     fence::check(backend, prepared)?;
     let (core, objects) = (backend.core.clone(), backend.database.catalog_spaces.objects);
@@ -155,14 +154,17 @@ pub fn try_lock_statement_tables(backend: &mut Backend, prepared: &Prepared) -> 
             partitions.extend(catalog.descendants(table).iter().map(|own| (own.oid, TableLockMode::AccessShare)));
         }
     }
-    let active = backend.state.active().expect("a transaction was begun");
-    let lock_all = |shard: &mut Shard,
-                    txn: &mut Txn,
-                    tables: &mut dyn Iterator<Item = (Oid, TableLockMode)>,
-                    indexes: &[IndexLock]|
-     -> Result<Option<Ticket>, SqlError> {
-        for (table, mode) in tables {
-            let tag = table_tag(objects, table);
+    // COPY reads a table in key order, but the condition of a policy could use an index.
+    let spares_indexes = prepared.exported_table().is_some_and(|table| !has_row_security(&backend.catalog(), table));
+    let txn = &mut backend.state.active().expect("a transaction was begun").txn;
+    let (referencing, own_count) = (&mut backend.statement.scratch.referencing_locks, prepared.tables().len());
+    core.with_shard(|shard| {
+        let all = prepared.table_locks().chain(key_tables.iter().copied()).chain(partitions);
+        for (position, (table, mode)) in all.enumerate() {
+            if position == own_count {
+                referencing.start = shard.lock_mark(txn);
+            }
+            let (tag, mode) = (table_tag(objects, table), if spares_indexes { mode.without_indexes() } else { mode });
             let keeps_snapshot = placement.as_ref().is_some_and(|placement| placement.covers(table))
                 || old.as_ref().is_some_and(|old| old.can_use(table, prepared));
             let lock = match keeps_snapshot {
@@ -173,27 +175,14 @@ pub fn try_lock_statement_tables(backend: &mut Backend, prepared: &Prepared) -> 
                 return Ok(Some(ticket));
             }
         }
-        for own in indexes {
-            if let Lock::Queued(ticket) = own.request(shard, txn, objects).map_err(txn_error)? {
-                return Ok(Some(ticket));
-            }
-        }
+        referencing.end = if key_tables.is_empty() { 0 } else { shard.lock_mark(txn) };
         Ok(None)
-    };
-    let (txn, added) = (&mut active.txn, &mut backend.statement.scratch.referencing_locks);
-    *added = 0..0;
-    core.with_shard(|shard| {
-        let ticket = lock_all(shard, txn, &mut prepared.table_locks().chain(partitions), own_indexes)?;
-        if ticket.is_some() || key_tables.is_empty() {
-            return Ok(ticket);
-        }
-        let first = shard.lock_mark(txn);
-        let ticket = lock_all(shard, txn, &mut key_tables.iter().copied(), key_indexes)?;
-        if ticket.is_none() {
-            *added = first..shard.lock_mark(txn);
-        }
-        Ok(ticket)
     })
+}
+
+#[cold]
+fn has_row_security(catalog: &Catalog, table: Oid) -> bool {
+    catalog.stored_acl(class::RELATION, table).is_some_and(|acl| acl.row_security.enabled)
 }
 
 /// Waits for a row or table lock.
@@ -238,8 +227,8 @@ pub async fn lock_table_exclusive(
     lock_table(backend, table.oid, TableLockMode::AccessExclusive, wait, deadline, Backend::restart_statement).await
 }
 
-/// Locks a table in the table lock mode that corresponds to `mode`, and its indexes for reading. After a wait,
-/// `begin_again` lets the statement see the commits made in the meantime.
+/// Locks a table in the table lock mode that corresponds to `mode`. After a wait, `begin_again` lets the statement see
+/// the commits made in the meantime.
 pub async fn lock_table_in_mode(
     backend: &mut Backend,
     table: Oid,
@@ -248,20 +237,7 @@ pub async fn lock_table_in_mode(
     deadline: Option<Instant>,
     begin_again: impl Fn(&mut Backend) -> Result<(), SqlError>,
 ) -> Result<(), Failure> {
-    lock_table(backend, table, mode.into(), wait, deadline, &begin_again).await?;
-    let objects = backend.database.catalog_spaces.objects;
-    if locks_on_access(&backend.core, &backend.activity)
-        && !backend.is_in_past()
-        && let Some(indexes) = backend.catalog().table(table).and_then(|own| IndexLock::of(own))
-    {
-        while let Lock::Queued(ticket) =
-            backend.with_txn(|shard, txn| indexes.request(shard, txn, objects)).map_err(txn_error)?
-        {
-            wait_for_lock(backend, ticket, deadline).await?;
-            begin_again(backend)?;
-        }
-    }
-    Ok(())
+    lock_table(backend, table, mode.into(), wait, deadline, begin_again).await
 }
 
 /// Locks a table for `LOCK TABLE`, whose ACCESS EXCLUSIVE mode also blocks autocommit reads.
@@ -346,8 +322,11 @@ fn request_table_lock(backend: &mut Backend, table: Oid, mode: TableLockMode, wa
     let rebalancer = backend.core.layers.remote.rebalancer_transaction(&backend.core);
     let rebalancer = rebalancer.filter(|_| wait == Wait::NoWait && mode.is_weak());
     let wait = if rebalancer.is_some() { Wait::Wait } else { wait };
+    // Those workers lock each table again, at the dump's snapshot. An index may have been built since.
+    let catalog = (mode == TableLockMode::AccessShareWithoutIndexes).then(|| backend.catalog());
     backend.with_txn(|shard, txn| {
-        let lock = match is_rebalanced {
+        let is_compatible = catalog.as_ref().is_some_and(|own| compatible_table(own, table, txn.snapshot()).is_some());
+        let lock = match is_rebalanced || is_compatible {
             true => tag.lock_at_snapshot(shard, txn, mode, wait)?,
             false => tag.lock(shard, txn, mode, wait)?,
         };

@@ -7,7 +7,6 @@
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
-use cairn_sql_catalog::index_locks::IndexLock;
 use cairn_sql_catalog::spaces::table_lock_key;
 use cairn_sql_types::SqlError;
 use cairn_txn::{ReaderTransaction, Readers, SnapshotGuard, TableLockKey};
@@ -88,28 +87,21 @@ pub fn valid_guard(core: &Core) -> Option<SnapshotGuard> {
     reader.snapshot_guard.get().filter(|guard| reader.catalog_snapshot.tide.is_valid(*guard))
 }
 
-fn lock_keys(prepared: &Prepared, indexes: &[IndexLock]) -> impl Iterator<Item = TableLockKey> {
-    prepared.tables().iter().map(|used| used.table).chain(indexes.iter().map(|own| own.index)).map(table_lock_key)
+fn lock_keys(prepared: &Prepared) -> impl Iterator<Item = TableLockKey> {
+    prepared.tables().iter().map(|used| table_lock_key(used.table))
 }
 
 /// Takes shared locks on the tables of a statement, or asks for a retry on the primary core.
-pub(crate) fn lock_tables(
-    core: &Core,
-    connection: &ConnectionScope,
-    prepared: &Prepared,
-    indexes: &[IndexLock],
-) -> Result<(), SqlError> {
+pub(crate) fn lock_tables(core: &Core, connection: &ConnectionScope, prepared: &Prepared) -> Result<(), SqlError> {
     match shared_transaction(connection).zip(valid_guard(core)) {
-        Some((shared, guard)) if shared.lock_tables(guard, lock_keys(prepared, indexes)) => Ok(()),
+        Some((shared, guard)) if shared.lock_tables(guard, lock_keys(prepared)) => Ok(()),
         _ => Err(retry_on_primary_error()),
     }
 }
 
 /// Returns whether DDL may be changing one of the statement's tables.
 pub fn has_closed_table(backend: &Backend, prepared: &Prepared) -> bool {
-    shared_transaction(&backend.connection).is_some_and(|shared| {
-        lock_keys(prepared, &prepared.index_locks(|| backend.catalog())[0]).any(|key| shared.is_closed(key))
-    })
+    shared_transaction(&backend.connection).is_some_and(|shared| lock_keys(prepared).any(|key| shared.is_closed(key)))
 }
 
 /// Returns whether the session must return, because the primary core holds its table locks.

@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::changes::{has_exclusive_change, is_visible, without_later_partitions};
-use cairn_sql_catalog::index_locks::IndexLock;
 use cairn_sql_catalog::partition::locks::{self, Reached};
 use cairn_sql_catalog::partition::{ColumnMap, Restriction, Strategy};
 use cairn_sql_catalog::schema::{Oid, Table};
@@ -85,7 +84,6 @@ impl PartitionAppendPlan {
             for partition in reached.tables() {
                 if !takes_locks {
                     cx.exec.scratch.unlocked_partitions.insert(partition.oid);
-                    cx.exec.scratch.unlocked_partitions.extend(IndexLock::of(partition).map(|own| own.index));
                     continue;
                 }
                 if fixed.is_some_and(|at| has_exclusive_change(catalog, partition.oid, at)) && can_restart(cx) {

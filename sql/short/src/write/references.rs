@@ -17,7 +17,6 @@ use std::sync::Arc;
 
 use cairn_base::SpaceId;
 use cairn_base::key::{KeyWriter, prefix_end};
-use cairn_sql_catalog::index_locks::IndexLock;
 use cairn_sql_catalog::partition::locks;
 use cairn_sql_catalog::schema::{Deferral, ForeignAction, ForeignKey, Oid};
 use cairn_sql_types::kernel::EvalContext;
@@ -229,16 +228,13 @@ impl Writer<'_> {
         buffers.batched_table.upgrade().is_some_and(|batched| is_within(*batched)) && is_within(parent)
     }
 
-    fn lock_referenced_table(&mut self, table: Oid, uses_index: bool) -> Result<(), Stop> {
-        let tag = locks::tag(self.catalog, table);
-        let mut lock = tag.lock_at_snapshot(self.shard, self.txn, TableLockMode::RowShare, Wait::Wait)?;
-        if uses_index
-            && lock == Lock::Granted
-            && let Some(indexes) = self.catalog.table(table).and_then(|own| IndexLock::of(own))
-        {
-            lock = indexes.request(self.shard, self.txn, tag.space)?;
-        }
-        match lock {
+    fn lock_referenced_table(&mut self, table: Oid) -> Result<(), Stop> {
+        match locks::tag(self.catalog, table).lock_at_snapshot(
+            self.shard,
+            self.txn,
+            TableLockMode::RowShare,
+            Wait::Wait,
+        )? {
             Lock::Queued(ticket) => Err(Stop::Wait(ticket)),
             Lock::Granted | Lock::Skipped => Ok(()),
         }
@@ -265,7 +261,7 @@ impl Writer<'_> {
         let (parent, which) = (&*reference.parent, reference.which);
         let takes_locks = self.locks_on_access && !parent.table.is_distributed();
         if takes_locks {
-            self.lock_referenced_table(parent.table.oid, which != IndexRef::Primary)?;
+            self.lock_referenced_table(parent.table.oid)?;
             if !self.is_current(reference) {
                 let planned = Planner::new(self.catalog, PlanOptions::default()).parent(&reference.key);
                 let (current, table) =
@@ -282,7 +278,7 @@ impl Writer<'_> {
             false => Some(parent.space(which)),
         };
         if takes_locks {
-            path.into_iter().try_for_each(|partition| self.lock_referenced_table(partition, true))?;
+            path.into_iter().try_for_each(|partition| self.lock_referenced_table(partition))?;
         }
         let Some(space) = space else { return Ok(false) };
         self.lock_check(space, key, LockMode::KeyShare)?;
