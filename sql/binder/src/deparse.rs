@@ -389,7 +389,7 @@ fn is_cast(function: &'static Function, args: &[Expr], ty: Type) -> bool {
 }
 
 /// Returns the operator that `function` implements for this number of operands.
-fn operator_of(function: &'static Function, args: &[Expr]) -> Option<&'static Operator> {
+pub(crate) fn operator_of(function: &'static Function, args: &[Expr]) -> Option<&'static Operator> {
     operators::all().find(|operator| {
         std::ptr::eq(operator.function, function)
             && usize::from(operator.left.is_some()) + 1 == args.len()

@@ -80,7 +80,9 @@ fn an_outbox_reader_skips_no_row() {
 fn xmin_is_refused_as_the_identity_of_a_transaction() {
     let server = Server::start(&[]);
     let mut client = server.connect();
-    client.ok("create table t (id int primary key); insert into t values (1), (2)");
+    client.ok("create table t (id int primary key, v int); insert into t values (1, 0), (2, 0)");
+    client.ok("create view versions as select *, xmin from t");
+    client.ok("prepare p as select a.xmin = b.xmin from t a, t b where a.id = $1 and b.id = $2");
     for query in [
         "select xmin = pg_current_xact_id()::xid from t",
         "select a.xmin = b.xmin from t a, t b where a.id = 1 and b.id = 2",
@@ -92,10 +94,23 @@ fn xmin_is_refused_as_the_identity_of_a_transaction() {
         "create trigger g before update on t for each row when (new.xmin <> '0') execute function suppress_redundant_updates_trigger()",
         "select count(distinct xmin::text) from t",
         "select count(*) over (partition by xmin::text) from t",
+        "delete from t where xmin = (select xmin from t where id = 1)",
+        "update t set v = 1 from t o where o.v = t.v and o.xmin = t.xmin",
+        "merge into t using t o on o.id = t.id + 1 when matched and o.xmin = t.xmin then delete",
+        "with c as (select id, xmin from t) select a.id from c a join c b using (xmin)",
+        "with c as (update t set v = 2 where id = 1 returning xmin) select id from t, c where t.xmin = c.xmin",
+        "select a.xmin <> b.xmin from versions a join versions b using (v)",
+        "select id from t where xmin = any (array(select xmin from t where id = 1))",
+        "select xmin = lag(xmin) over (order by id) from t",
+        "create table copied as select count(*) from versions group by v, xmin",
+        "select xmin from t intersect select xmin from t where id = 1",
+        "select id from t order by xmin::text",
+        "select max(xmin::text::bigint) from versions",
+        "select id from t where xmin = '1000'",
+        "execute p(1, 2)",
     ] {
         assert_eq!(client.err(query), "0A000", "{query}");
     }
-    client.ok("prepare p as select a.xmin = b.xmin from t a, t b where a.id = $1 and b.id = $2");
     for query in [
         "execute p(1, 1)",
         "select bool_and(a.xmin = b.xmin) from t a join t b using (id)",

@@ -44,7 +44,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cairn_sql_catalog::Catalog;
-use cairn_sql_catalog::schema::{Oid, ViewRead};
+use cairn_sql_catalog::schema::{Oid, Table, ViewRead};
 use cairn_sql_types::kernel::{EvalContext, Volatility};
 use cairn_sql_types::{SqlError, SqlState, guard};
 
@@ -106,8 +106,8 @@ pub struct Binder<'a> {
     conflict_rel: Option<RelId>,
     /// Whether `ctid` has been referenced, so that conditions may contain comparisons with it.
     uses_ctid: bool,
-    /// Whether the statement names `xmin` outside the views that it reads.
-    uses_xmin: bool,
+    /// The relations whose `xmin` the statement reads. A system catalog has no table.
+    xmin_tables: Vec<(RelId, Option<Arc<Table>>)>,
     /// The nullable relations without a key that need a presence column for a whole-row reference.
     presence_rels: BTreeSet<RelId>,
     /// The relations that stand for an inheritance parent and its descendants.
@@ -210,7 +210,7 @@ impl<'a> Binder<'a> {
             folding: true,
             conflict_rel: None,
             uses_ctid: false,
-            uses_xmin: false,
+            xmin_tables: Vec::new(),
             presence_rels: BTreeSet::new(),
             expanded_rels: BTreeSet::new(),
             collations: Vec::new(),
@@ -262,8 +262,11 @@ impl<'a> Binder<'a> {
         self.stack = StackGuard::for_statement(statement.source.len());
         self.source = statement.source.clone();
         self.notices.extend(statement.notices.iter().cloned());
-        let tree = guard::catch(|| routine::bind_top_statement(self, statement))
+        let mut tree = guard::catch(|| routine::bind_top_statement(self, statement))
             .map_err(|error| cairn_sql_parser::position::in_characters(error, &statement.source))?;
+        if !self.xmin_tables.is_empty() {
+            expr::xmin::check_uses(self, &mut tree)?;
+        }
         self.check_temporary_actions(&tree)?;
         self.flags.staged = self.flags.locking && tree.has_stages();
         let params = self

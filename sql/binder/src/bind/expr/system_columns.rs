@@ -91,7 +91,10 @@ pub(super) fn bind_system_column(
     let column = ScopeColumn { name: Arc::from(&*name.text), expr, source: None };
     let found = FoundColumn { level, column };
     record_column_use(binder, &found, pos);
-    binder.uses_xmin |= &*name.text == "xmin" && binder.view_bindings.is_none();
+    if &*name.text == "xmin" {
+        let table = scanned_table(binder, oid, rel);
+        binder.xmin_tables.push((rel, table));
+    }
     binder.uses_ctid |= &*name.text == "ctid";
     binder.flags.on_core |= is_partitioned && &*name.text == "ctid";
     Ok(found.column.expr)

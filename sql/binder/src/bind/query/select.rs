@@ -76,17 +76,10 @@ pub(super) fn bind_select(
     }
     bound.windows = std::mem::take(&mut binder.level().windows);
     bound.targets = targets.into_iter().map(|target| Target { expr: target.expr, hidden: target.hidden }).collect();
-    let checks_xmin = binder.uses_xmin && binder.view_bindings.is_none();
-    if checks_xmin {
-        crate::bind::expr::xmin::reject_grouping(&bound)?;
-    }
     rewrite_grouped_exprs(binder, &mut bound, &key_targets)?;
     group_by_keys(binder, &mut bound)?;
     add_presence_columns(binder, &mut bound.from);
     let mut query = Query::of(Body::Select(Box::new(bound)), columns);
-    if checks_xmin && binder.levels.len() == 1 {
-        crate::bind::expr::xmin::reject_comparisons(binder, &query)?;
-    }
     query.order_by = order_by;
     bind_limit(binder, syntax, &mut query)?;
     bind_locking(binder, syntax, &mut query)?;

@@ -1,0 +1,20 @@
+-- Optimistic locking: xmin shows whether one row has changed.
+create table rv (id int primary key, code text unique, v int);
+insert into rv select g, 'c' || g, 0 from generate_series(1, 5) g;
+create view rv_versions as select *, xmin from rv;
+create table rv_seen as select id, xmin::text as version from rv;
+update rv set v = 1 where id = 2;
+select id from rv join rv_seen s using (id) where rv.xmin::text <> s.version;
+update rv set v = 2 from rv_seen s where s.id = rv.id and rv.xmin::text = s.version;
+update rv set v = 3 where xmin = (select xmin from rv where code = 'c1') and code = 'c1';
+update rv set v = 4 from rv_versions o where o.id = rv.id and o.id = 3 returning rv.xmin = o.xmin;
+with seen as (select id, xmin from rv where id > 3) update rv set v = 5 from seen where seen.xmin = rv.xmin and seen.id = rv.id;
+select id from rv where (id, xmin::text) in (select id, xmin::text from rv where v = 5) order by 1;
+select count(*) from rv a where exists (select from rv b where b.xmin = a.xmin and b.id = a.id);
+select a.id, a.xmin is distinct from b.xmin from rv a left join rv b on a.id + 0 = b.id and b.v = 5 order by 1;
+select count(*) from (select distinct id, v, xmin from rv_versions) s;
+select count(*) from (select id, xmin, count(*) from rv group by id, xmin) s;
+select count(*) from (select id, xmin from rv union select id, xmin from rv where v = 5) s;
+select count(*) from (select distinct oid, xmin from pg_class where oid = 'rv'::regclass) s;
+create function rv_save(key int) returns bool language plpgsql as $$ declare seen xid; begin select xmin into seen from rv where id = key; update rv set v = v + 1 where id = key and xmin = seen; return found; end $$;
+select rv_save(1);
