@@ -78,7 +78,17 @@ pub fn key_values(table: &Table, key: &[u8]) -> Result<Vec<Datum>, SqlError> {
     }
 }
 
-/// Returns the `ctid` of the row with this hidden row ID.
+/// Returns the `ctid` of the row with this hidden row ID. The low 15 bits are the offset, and the next 31 the block.
 pub fn ctid_of(id: i64) -> Datum {
-    Datum::Packed(TypeId::TID, id.to_be_bytes()[2..].into())
+    let (block, offset) = ((id >> 15) & 0x7fff_ffff, (id & 0x7fff) | ((id >> 46) << 15));
+    Datum::Packed(TypeId::TID, (block << 16 | offset).to_be_bytes()[2..].into())
+}
+
+/// Reverses [`ctid_of`]. A shard of an earlier release also uses the offset's top bit, which becomes bit 46 so that the
+/// shard receives the same `ctid` back.
+#[doc(hidden)]
+pub fn row_id_of(ctid: &[u8]) -> i64 {
+    let bits: i64 = ctid.iter().fold(0, |bits, byte| bits << 8 | i64::from(*byte));
+    let (block, offset) = (bits >> 16, bits & 0xffff);
+    ((offset >> 15) << 46) | (block << 15) | (offset & 0x7fff)
 }

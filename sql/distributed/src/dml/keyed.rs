@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use cairn_sql_binder::tree::{LockStrength, LockWait};
 use cairn_sql_catalog::schema::Table;
-use cairn_sql_commands::changes::ctid_of;
+use cairn_sql_commands::changes::{ctid_of, row_id_of};
 use cairn_sql_commands::internal;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::failure::Failure;
@@ -32,8 +32,7 @@ const ROW_ID_BITS: u32 = 47;
 /// Returns the coordinator's row id for a `ctid` on the replica set at position `set`.
 pub(crate) fn row_id(set: usize, address: &Datum) -> Result<i64, SqlError> {
     let Datum::Packed(_, address) = address else { return Err(SqlError::internal("remote row has no ctid")) };
-    let own = address.iter().fold(0, |own, byte| own << 8 | i64::from(*byte));
-    Ok((set as i64) << ROW_ID_BITS | own)
+    Ok((set as i64) << ROW_ID_BITS | row_id_of(address))
 }
 
 /// Returns the position of the replica set that stores the rows with these values, if they include the distribution

@@ -1,6 +1,6 @@
 //! Emulation of the system columns `ctid` and `xmin`, derived from a row's key and values.
 //!
-//! A `ctid` has 48 bits and must identify its row. A key that is one small non-negative integer (the hidden row ID or a
+//! A `ctid` has 47 bits and must identify its row. A key that is one small non-negative integer (the hidden row ID or a
 //! serial) is used directly, so row 1 is `(0,1)`. Any other key is assigned a number in the upper half of the range
 //! when its `ctid` is first requested. A hash would need no state, but two rows could share it. Each table has its own
 //! numbers, which last for at least an hour after their last use. The binder avoids them where it can compare keys.
@@ -19,8 +19,12 @@ use crate::kernel::{Body, EvalContext, Function, Volatility};
 use crate::row::record_bytes;
 use crate::ty::TypeId;
 
+/// The bits in use of a `ctid`'s 16-bit offset. DuckDB reads the offset as a signed number, and would send a larger one
+/// back as the address of another row.
+const OFFSET_BITS: u32 = 15;
+
 /// Integer keys below this value are their own `ctid`. Assigned numbers start here.
-const NUMBERED: u64 = 1 << 47;
+const NUMBERED: u64 = 1 << (31 + OFFSET_BITS);
 
 /// The maximum number of keys of one table with an assigned number.
 const NUMBERED_MAX: usize = 1 << 22;
@@ -175,12 +179,18 @@ fn address(_: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
         Some(key) => key,
         None => NUMBERED | NUMBERS.lock().unwrap_or_else(PoisonError::into_inner).number(*table, key)?,
     };
-    Ok(Datum::Packed(TypeId::TID, place.to_be_bytes()[2..].into()))
+    let (block, offset) = (place >> OFFSET_BITS, place % (1 << OFFSET_BITS));
+    Ok(Datum::Packed(TypeId::TID, (block << 16 | offset).to_be_bytes()[2..].into()))
 }
 
 fn key(_: &EvalContext<'_>, types: &[TypeId], args: &[Datum]) -> Result<Datum, SqlError> {
     let [Datum::Oid(table), Datum::Packed(_, address), Datum::Int4(at), _] = args else { return Ok(Datum::Null) };
-    let place = address.iter().fold(0, |place, byte| place << 8 | u64::from(*byte));
+    let bits: u64 = address.iter().fold(0, |bits, byte| bits << 8 | u64::from(*byte));
+    let (block, offset) = (bits >> 16, bits & 0xffff);
+    if offset >> OFFSET_BITS != 0 {
+        return Ok(Datum::Null);
+    }
+    let place = block << OFFSET_BITS | offset;
     if place >= NUMBERED {
         let numbers = NUMBERS.lock().unwrap_or_else(PoisonError::into_inner);
         let values = numbers.values(*table, place - NUMBERED);
