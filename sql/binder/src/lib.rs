@@ -74,6 +74,8 @@ mod security;
 mod settings;
 pub mod sort_key;
 pub mod stages;
+#[doc(hidden)]
+pub mod system_rows;
 pub mod time_travel;
 pub mod tree;
 pub mod utility;

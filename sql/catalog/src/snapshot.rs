@@ -64,6 +64,7 @@ pub struct Catalog {
     pub(crate) publications: Vec<Arc<crate::publication::Publication>>,
     pub(crate) placements: Vec<Arc<crate::shared_placement::SharedPlacement>>,
     pub(crate) listed: ListedObjects,
+    pub(crate) view_columns: Arc<crate::system::column_usage::ViewColumns>,
     /// The changes of a private catalog.
     pub(crate) uncommitted: Option<Box<crate::changes::Uncommitted>>,
     pub(crate) change_times: crate::changes::ChangeTimes,

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use cairn_sql_binder::system_rows::listed_rows;
 use cairn_sql_binder::tree::{Body, Distinct, Expr, FromItem, Query, Select};
 use cairn_sql_catalog::functions::size::with_row_counts;
 use cairn_sql_catalog::schema::{Sequence, SystemRelation};
-use cairn_sql_catalog::system::keys::listed_rows;
 use cairn_sql_parser::files::FileRelation;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError};

@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use cairn_base::Timestamp;
+use cairn_sql_binder::system_rows::listed_rows;
 use cairn_sql_binder::tree::Expr as Tree;
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::functions::size::with_row_counts;
 use cairn_sql_catalog::schema::{Sequence, Table};
-use cairn_sql_catalog::system::keys::listed_rows;
 use cairn_sql_parser::files::FileRelation;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};

@@ -21,6 +21,7 @@ use std::collections::BTreeSet;
 use cairn_sql_types::user::{UserKind, named_types};
 use cairn_sql_types::{Datum, TypeId, functions};
 
+use super::column_usage::{self, Definition, Resolver, columns_read};
 use super::columns::{PG_DEPEND, PG_LANGUAGE, PG_REWRITE};
 use super::constraints::{default_oid, target_index};
 use super::primary_constraint;
@@ -86,7 +87,7 @@ impl Rows {
     }
 
     /// Records the types that domains, composite types and functions use, which a dump must create first.
-    fn types_and_functions(&mut self, catalog: &Catalog) {
+    fn types_and_functions(&mut self, catalog: &Catalog, resolve: Resolver) {
         for ty in catalog.user_types() {
             let address = (class::TYPE, Oid(ty.id.0), 0);
             self.add(address, (class::SCHEMA, Oid(ty.schema), 0), "n");
@@ -129,9 +130,11 @@ impl Rows {
                 dependent,
                 routine.required_routines().into_iter().filter(|oid| catalog.routine(*oid).is_some()),
             );
+            let reads_relations = routine.standard_body.as_ref().is_some_and(|body| !body.relations.is_empty());
+            let used = if reads_relations { resolve(catalog, Definition::Routine(routine)) } else { None };
             for named in routine.required_relations().into_iter().filter(|oid| *oid >= Oid::FIRST_USER) {
                 let read = catalog.relation_by_oid(named).filter(|_| routine.standard_body.is_some());
-                match read.map(|read| columns_read(read, &routine.body)).unwrap_or_default().as_slice() {
+                match read.map(|read| columns_read(read, &routine.body, used.as_ref())).unwrap_or_default().as_slice() {
                     [] => self.add(dependent, relation(named), "n"),
                     columns => columns.iter().for_each(|(at, _)| self.add(dependent, column(named, *at), "n")),
                 }
@@ -349,7 +352,7 @@ impl Rows {
         self.add(relation(sequence.oid), column(owner, at), if identity { "i" } else { "a" });
     }
 
-    fn view(&mut self, catalog: &Catalog, view: &View) {
+    fn view(&mut self, catalog: &Catalog, view: &View, resolve: Resolver) {
         let rule = (class::RULE, rule_of(view.oid), 0);
         self.add(rule, relation(view.oid), "i");
         self.add(rule, relation(view.oid), "n");
@@ -364,8 +367,9 @@ impl Rows {
             }
         }
         let mut whole = regclass_constants(catalog, view);
+        let used = column_usage::of_view(catalog, view, resolve);
         for read in read_by(catalog, view) {
-            match columns_read(&read, &view.query).as_slice() {
+            match columns_read(&read, &view.query, used.as_ref()).as_slice() {
                 [] => whole.extend([read.identity().2]),
                 columns => columns.iter().for_each(|(at, _)| self.add(rule, column(read.identity().2, *at), "n")),
             }
@@ -375,7 +379,7 @@ impl Rows {
 }
 
 /// pg_depend
-pub(super) fn rows(catalog: &Catalog) -> Vec<Vec<Datum>> {
+pub(super) fn rows(catalog: &Catalog, resolve: Resolver) -> Vec<Vec<Datum>> {
     let mut rows = Rows::default();
     for own in catalog.relations().filter(|own| own.identity().2 >= Oid::FIRST_USER) {
         let (schema, _, oid) = own.identity();
@@ -384,19 +388,19 @@ pub(super) fn rows(catalog: &Catalog) -> Vec<Vec<Datum>> {
             Relation::Table(table) => {
                 rows.table(catalog, table);
                 if let Some(query) = table.materialized() {
-                    rows.view(catalog, &query.view);
+                    rows.view(catalog, &query.view, resolve);
                 }
             }
             Relation::View(view) => {
                 rows.row_type(view.oid);
-                rows.view(catalog, view);
+                rows.view(catalog, view, resolve);
             }
             Relation::Sequence(sequence) => rows.sequence(catalog, sequence),
             Relation::Index(..) | Relation::PrimaryKey(_) | Relation::System(_) => continue,
         }
         rows.add(relation(oid), (class::SCHEMA, schema, 0), "n");
     }
-    rows.types_and_functions(catalog);
+    rows.types_and_functions(catalog, resolve);
     rows.policies(catalog);
     rows.triggers(catalog);
     rows.statistics(catalog);
@@ -462,14 +466,4 @@ pub(super) fn read_by(catalog: &Catalog, view: &View) -> Vec<Relation> {
         }
     }
     found
-}
-
-/// Returns the position and name of each column of a relation whose name occurs in stored SQL.
-pub(super) fn columns_read(read: &Relation, text: &str) -> Vec<(usize, String)> {
-    let columns: Vec<(usize, String)> = match read {
-        Relation::Table(table) => table.live_columns().map(|(at, column)| (at, column.name.to_string())).collect(),
-        Relation::View(view) => view.columns.iter().map(|(name, _)| name.to_string()).enumerate().collect(),
-        _ => Vec::new(),
-    };
-    columns.into_iter().filter(|(_, name)| uses(text, name)).collect()
 }

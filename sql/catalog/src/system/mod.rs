@@ -8,6 +8,8 @@ pub mod activity;
 mod classes;
 pub mod cluster;
 mod column_statistics;
+#[doc(hidden)]
+pub mod column_usage;
 pub(crate) mod columns;
 pub(crate) mod constraints;
 pub(crate) mod databases;
@@ -128,7 +130,7 @@ static RELATIONS: &[SystemRelation] = &[
     relation(c::PG_COLLATION, objects::collations),
     relation(c::PG_CONSTRAINT, constraints::constraints),
     session_dependent(c::PG_DEFAULT_ACL, roles::defaults),
-    relation(c::PG_DEPEND, dependencies::rows),
+    relation(c::PG_DEPEND, |catalog| dependencies::rows(catalog, |_, _| None)),
     relation(c::PG_DESCRIPTION, descriptions::of_objects),
     relation(c::PG_ENUM, user_types::enums),
     relation(c::PG_EVENT_TRIGGER, defined_objects::event_triggers),
@@ -213,7 +215,7 @@ static OTHER_RELATIONS: &[SystemRelation] = &[
     session_dependent(c::INFO_CONSTRAINT_TABLE_USAGE, usage::constraint_tables),
     session_dependent(c::INFO_ELEMENT_TYPES, usage::element_types),
     session_dependent(c::INFO_VIEW_TABLE_USAGE, usage::view_tables),
-    session_dependent(c::INFO_VIEW_COLUMN_USAGE, usage::view_columns),
+    session_dependent(c::INFO_VIEW_COLUMN_USAGE, |catalog, facts| usage::view_columns(catalog, facts, |_, _| None)),
     session_dependent(c::INFO_TABLE_PRIVILEGES, privileges::tables),
     session_dependent(c::INFO_ROLE_TABLE_GRANTS, privileges::table_grants),
     session_dependent(c::INFO_COLUMN_PRIVILEGES, privileges::columns),

@@ -97,9 +97,9 @@ impl From<String> for Value {
     }
 }
 
-/// Builds a one-dimensional array. Vector types have the lower bound 0.
+/// Builds a one-dimensional array. Vector types have the lower bound 0, which they keep when they are empty.
 pub(super) fn array(element: TypeId, lower: i32, elements: Vec<Datum>) -> Datum {
-    let dimensions = if elements.is_empty() { Vec::new() } else { vec![(elements.len() as i32, lower)] };
+    let dimensions = if elements.is_empty() && lower != 0 { Vec::new() } else { vec![(elements.len() as i32, lower)] };
     Datum::Array(Arc::new(Array { element, dimensions, elements }))
 }
 

@@ -1,9 +1,9 @@
 //! pg_trigger, and the trigger views of information_schema.
 
-use cairn_sql_types::Datum;
+use cairn_sql_types::{Datum, TypeId};
 
 use super::columns as c;
-use super::row::{Row, attribute_numbers};
+use super::row::{Row, array};
 use crate::functions::Facts;
 use crate::schema::{Oid, Table};
 use crate::snapshot::Catalog;
@@ -30,7 +30,7 @@ pub(super) fn rows(catalog: &Catalog) -> Vec<Vec<Datum>> {
             .set("tgoldtable", text_or_null(own.old_table.as_deref()))
             .set("tgnewtable", text_or_null(own.new_table.as_deref()))
             .set("tgnargs", own.args.len() as i32)
-            .set("tgattr", attribute_numbers(own.columns.iter().copied()))
+            .set("tgattr", array(TypeId::INT2, 0, own.columns.iter().map(|at| Datum::Int2(*at as i16 + 1)).collect()))
             .set("tgargs", Datum::Bytea(args.into()))
             .set("tgqual", text_or_null(own.condition.as_deref()))
             .done()

@@ -101,7 +101,7 @@ pub(super) fn functions(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
         let args: Vec<TypeId> = function.args.iter().map(|oid| TypeId(*oid)).collect();
         let row = procedure(function.oid, function.name, &args, TypeId(function.result), "f");
         row.set("proisstrict", true)
-            .set("provolatile", if function.result == TypeId::TRIGGER.0 { "v" } else { "i" })
+            .set("provolatile", if function.result == TypeId::TRIGGER.0 && args.is_empty() { "v" } else { "i" })
             .done()
     });
     let routines = catalog.routines().chain(crate::sql_defined::routines());

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use cairn_sql_types::{Datum, Type, TypeId};
 
+use super::column_usage::{self, Resolver, columns_read};
 use super::columns as c;
-use super::dependencies::{columns_read, read_by, views};
+use super::dependencies::{read_by, views};
 use super::objects::sql_type;
 use super::row::Row;
 use crate::collation::Collation;
@@ -173,12 +174,13 @@ pub(super) fn view_tables(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
 }
 
 /// information_schema.view_column_usage
-pub(super) fn view_columns(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
+pub(super) fn view_columns(catalog: &Catalog, facts: &Facts, resolve: Resolver) -> Vec<Vec<Datum>> {
     let mut rows = Vec::new();
     for view in views(catalog) {
+        let used = column_usage::of_view(catalog, view, resolve);
         for read in read_by(catalog, view) {
             let (schema, name, _) = read.identity();
-            for (_, column) in columns_read(&read, &view.query) {
+            for (_, column) in columns_read(&read, &view.query, used.as_ref()) {
                 let row = Row::of(&c::INFO_VIEW_COLUMN_USAGE)
                     .set("view_catalog", &*facts.database)
                     .set("view_schema", schema_name(catalog, view.schema))

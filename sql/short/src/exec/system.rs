@@ -1,9 +1,10 @@
 //! The SystemScan operator. It computes the rows of a system relation one catalog object at a time, from the catalog
 //! with which the statement began.
 
+use cairn_sql_binder::system_rows::listed_rows;
 use cairn_sql_catalog::functions::Facts;
 use cairn_sql_catalog::schema::{Oid, SystemRelation};
-use cairn_sql_catalog::system::keys::{SystemKey, listed_rows};
+use cairn_sql_catalog::system::keys::SystemKey;
 use cairn_sql_types::{Datum, SqlError};
 use rustc_hash::FxHashSet;
 
