@@ -87,6 +87,16 @@ fn shares_catalog_lock(core: &Core, is_participant: bool, transaction: &Transact
             .is_some_and(|own| core.with_shard(|shard| object_locks::shares_catalog_lock(shard, &own.txn)))
 }
 
+/// Applies `lock_timeout` to [`wait_for_release_reports`], as to other waits for lease holders.
+async fn wait_for_releases(core: &Core, lock_timeout_ms: u64) -> Result<(), SqlError> {
+    let reported = wait_for_release_reports(core);
+    match lock_timeout_ms {
+        0 => reported.await,
+        ms => core.timeout(Duration::from_millis(ms), reported).await.map_err(|_| lock_timeout_error())?,
+    }
+    Ok(())
+}
+
 pub(super) fn lock_timeout_error() -> SqlError {
     SqlError::new(SqlState::LOCK_NOT_AVAILABLE, "canceling statement due to lock timeout")
 }
@@ -151,7 +161,7 @@ pub(super) async fn lock_statement(
     if !(shares_catalog_lock(&backend.core, backend.is_participant(), &backend.state)
         || is_temporary_ddl(&backend.catalog(), prepared))
     {
-        backend.interruptible(deadline, wait_for_release_reports(&core)).await?;
+        backend.interruptible(deadline, wait_for_releases(&core, backend.settings.decoded().lock_timeout_ms)).await??;
     }
     while shares_catalog_lock(&backend.core, backend.is_participant(), &backend.state)
         && backend.check_writable("").is_ok()
@@ -218,7 +228,9 @@ pub(crate) async fn lock_objects(
     wanted: &dyn Fn(&Backend) -> Vec<(ObjectLock, LockMode)>,
 ) -> Result<(), Failure> {
     if !shares_catalog_lock(&backend.core, backend.is_participant(), &backend.state) {
-        backend.interruptible(deadline, wait_for_release_reports(&backend.core)).await?;
+        backend
+            .interruptible(deadline, wait_for_releases(&backend.core, backend.settings.decoded().lock_timeout_ms))
+            .await??;
     }
     if !shares_catalog_lock(&backend.core, backend.is_participant(), &backend.state) {
         return locks::lock_catalog(backend, deadline).await;
