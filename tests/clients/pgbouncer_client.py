@@ -46,15 +46,15 @@ class Pool:
         (self.directory / "users").write_text(f'"{os.environ["PGUSER"]}" ""\n')
 
     def __enter__(self):
-        # PgBouncer refuses to run as root.
-        user = {}
+        # PgBouncer refuses to run as root. It changes its user itself, because the binary may be in root's home.
+        user = []
         if os.getuid() == 0:
             nobody = pwd.getpwnam("nobody")
-            user = {"user": nobody.pw_uid, "group": nobody.pw_gid, "extra_groups": []}
+            user = ["-u", nobody.pw_name]
             for path in [self.directory, *self.directory.iterdir()]:
                 os.chown(path, nobody.pw_uid, nobody.pw_gid)
-        program = [os.environ.get("PGBOUNCER", "pgbouncer"), str(self.directory / "ini")]
-        self.process = subprocess.Popen(program, stderr=subprocess.DEVNULL, **user)
+        program = [os.environ.get("PGBOUNCER", "pgbouncer"), *user, str(self.directory / "ini")]
+        self.process = subprocess.Popen(program, stderr=subprocess.DEVNULL)
         for _ in range(50):
             try:
                 self.connect().close()
