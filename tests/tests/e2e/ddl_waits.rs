@@ -92,11 +92,24 @@ fn check_template_copies([a, b, observer]: &mut [Client; 3], mut in_template: Cl
     assert_eq!([a.outcome(), b.outcome()], ["ok", "ok"]);
 }
 
+/// Returns whether PostgreSQL locks the objects that a new object depends on, as 18.6 does and 15.18 does not.
+fn locks_dependencies(postgres: &Postgres) -> bool {
+    let [mut creator, mut other] = [(); 2].map(|()| postgres.connect());
+    creator.ok("create type probe as enum ()");
+    creator.ok("begin; create table probed (a probe)");
+    other.ask("set lock_timeout = 1; drop type probe");
+    let waits = other.outcome() == "55P03";
+    creator.ok("rollback");
+    waits
+}
+
 #[test]
 fn postgresql_has_the_recorded_waits() {
     let postgres = Postgres::start();
     let mut clients = sessions(&|| postgres.connect());
-    check_recorded('p', &[], &mut postgres.connect(), &mut postgres.connect());
+    let of_dependencies = ["drop type", "drop extension", "drop collation", "alter function", "alter collation"];
+    let skipped = if locks_dependencies(&postgres) { &of_dependencies[..] } else { &[] };
+    check_recorded('p', skipped, &mut postgres.connect(), &mut postgres.connect());
     check_results_after_waits(&mut clients);
 }
 
@@ -173,6 +186,10 @@ fn concurrent_changes_leave_a_whole_catalog() {
     a.ok("begin; alter schema renamed rename to s3");
     b.ok("create view late as table renamed.t");
     a.ok("commit");
+    a.ok("begin; alter index parent_pkey rename to by_id; alter table s3.t rename n to m");
+    b.ok("create table second (id int references parent); create view above as table over_s");
+    a.ok("commit; insert into parent values (5); insert into second values (5); select n from above");
+    assert_eq!(b.err("delete from parent where id = 5"), "23503");
     a.ok("begin; create index on t (word); alter table numbered rename to counted");
     b.ok("reindex table t; alter sequence numbered_id_seq restart 7; table stored");
     a.ok("commit; insert into counted default values; insert into t values (1, 'a')");
@@ -264,7 +281,7 @@ fn queries_find_their_rows_in_a_rebuilt_partition_index() {
     assert_eq!(a.ok(&format!("{QUERY} before {before}")).value(), "1");
 }
 
-/// Each wait for an uncommitted dependent prevents damage that PostgreSQL 15 allows. A case has the two statements, the
+/// Each wait for an uncommitted dependent prevents damage that PostgreSQL 15.18 allows. A case has the two statements, the
 /// outcome of the second one in Cairn, and a query that is true after the damage.
 const DEPENDENTS: [(&str, &str, &str, &str); 7] = [
     ("create table new (a e)", "drop type e", "2BP01", MISSING_TYPE),
@@ -304,11 +321,14 @@ fn waits_for_dependents_prevent_the_damage_that_postgresql_allows() {
     let [mut a, mut b, mut observer] = [(); 3].map(|()| server.connect());
     let [mut one, mut other] = [(); 2].map(|()| postgres.connect());
     other.ok("set lock_timeout = '20s'");
+    let drops_wait = locks_dependencies(&postgres);
     for (first, second, outcome, is_damaged) in DEPENDENTS {
         a.ok(RESET);
         assert_eq!(outcome_after([&mut a, &mut b, &mut observer], first, second), outcome);
         assert_eq!(a.ok(is_damaged).value(), "f");
-
+        if drops_wait && second.starts_with("drop") {
+            continue;
+        }
         one.ok(RESET);
         one.ok(&format!("begin; {first}"));
         other.ok(second);

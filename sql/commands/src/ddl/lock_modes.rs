@@ -140,7 +140,7 @@ impl LockPlan {
             tables.push((used.table, if used.write { RowExclusive } else { read_mode }));
         }
         let changes_part = is_local && mode == ShareUpdateExclusive && changes_only_part(ddl);
-        let parts = part_locks(catalog, ddl, &tables, changes_part);
+        let parts = part_locks(catalog, ddl, &changed, changes_part);
         if changes_part {
             tables.clear();
         }
@@ -182,16 +182,15 @@ fn changes_only_part(ddl: &Ddl) -> bool {
 fn part_locks(
     catalog: &Catalog,
     ddl: &Ddl,
-    tables: &[(Oid, TableLockMode)],
+    changed: &BTreeSet<Oid>,
     changes_part: bool,
 ) -> Vec<(ObjectLock, LockMode)> {
-    // These lock a table without changing its definition.
-    if matches!(ddl, Ddl::Comment { .. } | Ddl::Publication { .. }) {
+    // A publication locks its tables without changing their definitions.
+    if matches!(ddl, Ddl::Publication { .. }) {
         return Vec::new();
     }
     let mode = if changes_part { LockMode::Update } else { LockMode::Share };
-    let changed = tables.iter().filter(|(_, own)| !own.is_weak());
-    changed.map(|(table, _)| (ObjectLock::table_parts(catalog.home.database, *table), mode)).collect()
+    changed.iter().map(|table| (ObjectLock::table_parts(catalog.home.database, *table), mode)).collect()
 }
 
 /// Returns the parent and the new partition of an ATTACH PARTITION that can check the rows while the parent is in use.

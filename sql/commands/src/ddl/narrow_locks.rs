@@ -182,6 +182,9 @@ pub(super) fn independent_object(catalog: &Catalog, ddl: &Ddl) -> Option<Oid> {
 pub(super) fn reworded_views(catalog: &Catalog, ddl: &Ddl) -> Vec<Oid> {
     let (relation, schema) = match ddl {
         Ddl::Rename { relation, .. } | Ddl::SetSchema { relation, .. } => (Some(*relation), None),
+        Ddl::AlterTable { table, actions, .. } if matches!(actions[..], [AlterTable::RenameColumn { .. }]) => {
+            (Some(table.oid), None)
+        }
         Ddl::RenameSchema { schema, .. } => (None, Some(*schema)),
         _ => return Vec::new(),
     };
