@@ -288,6 +288,31 @@ fn a_statement_that_waits_for_a_local_partition_sees_the_whole_commit() {
 }
 
 #[test]
+fn read_committed_writes_follow_the_ddl_that_they_waited_for() {
+    let server = Server::start(&SHARDED);
+    let [mut a, mut b, mut observer] = sessions(|| server.connect());
+    a.ok(&format!(
+        "create table far (id int primary key) {PLACEMENT}; insert into far select generate_series(1, 9);
+         create table p (id int primary key, n int) partition by list (id) {PLACEMENT};
+         create table p1 partition of p default"
+    ));
+    b.ok("set default_transaction_isolation = 'read committed'");
+    for (ddl, expected) in [
+        ("create index on p1 (n)", "ok"),
+        ("truncate p1", "ok"),
+        ("truncate p; notify changed", "ok"),
+        ("truncate p; create unique index on p1 (n)", "23505"),
+        ("alter table p1 add check (n > 0)", "23514"),
+    ] {
+        a.ok(&format!("begin; {ddl}"));
+        b.ask("insert into p select id + 100, 0 from far");
+        observer.until_blocked(b.key);
+        a.ok("commit");
+        assert_eq!(b.outcome(), expected, "{ddl}");
+    }
+}
+
+#[test]
 fn a_table_that_is_newer_than_the_snapshot_does_not_appear_empty() {
     let server = Server::start(&SHARDED);
     let mut writer = server.connect();

@@ -26,6 +26,7 @@ use crate::commit::messages::{self, CATALOG_SHARD, REQUEST_TIMEOUT, Request};
 use crate::commit::rules::{self, Outcome, Status, Vote};
 use crate::commit::{resolver, shard};
 use crate::participant::pool::{self, Participant};
+use crate::state::CoreStateExt;
 use crate::transaction::coordinator::CANCEL_GRACE;
 use crate::transaction::deadlock;
 use crate::transaction::recovery::{self, RunningCommit};
@@ -36,6 +37,21 @@ const COMMIT_DELIVERY_WAIT: Duration = Duration::from_secs(5);
 
 /// The same for an abort, whose cause is often a silent participant.
 const ABORT_DELIVERY_WAIT: Duration = Duration::from_millis(400);
+
+/// Waits until the participants have applied the committed schema changes. A shard logs one above its commit timestamp,
+/// and a statement with a snapshot in between fails with 40001.
+pub(crate) async fn wait_for_schema_deliveries(core: &Core) {
+    let delivered = async {
+        while Rc::strong_count(&core.remote_state.get().schema_deliveries) > 1 {
+            core.sleep(Duration::from_millis(1)).await;
+        }
+    };
+    let _ = core.timeout(COMMIT_DELIVERY_WAIT, delivered).await;
+}
+
+fn changes_schema(transaction: &TransactionState) -> bool {
+    transaction.active_ref().is_some_and(|active| active.catalog.is_some())
+}
 
 /// A two-phase commit in progress.
 pub(crate) struct TwoPhaseCommit {
@@ -124,7 +140,7 @@ impl TwoPhaseCommit {
         // Once the catalog shard has prepared, no participant can be removed.
         self.check_removals()?;
         let format = self.choose_format(&mut backend.state)?;
-        let id = backend.with_txn(|_, txn| txn.id());
+        let (id, is_ddl) = (backend.with_txn(|_, txn| txn.id()), changes_schema(&backend.state));
         let (own, at) = two_phase::prepare_part(backend, &self.running.gid, &self.shards, format).await?;
         core.services.kick();
         let ballot = self.prepare(backend, Vec::new(), Duration::ZERO).await;
@@ -137,6 +153,7 @@ impl TwoPhaseCommit {
         };
         control::wait_durable(backend, own.wait).await?;
         timestamps::commit_wait(&core, at).await;
+        let _delivery = is_ddl.then(|| core.remote_state.get().schema_deliveries.clone());
         // The transaction has committed. If the WAL accepts no more records, the next leader resolves it.
         let decided = shard::apply(&core, own.number, outcome).inspect_err(|_| core.in_doubt.add(own.number));
         backend.statistics.count_transaction(true);
@@ -163,6 +180,7 @@ impl TwoPhaseCommit {
         let (key, row) = (decision_log::row_key(&self.running.gid), decision_log::new_row(&self.shards));
         backend.with_txn(|_, txn| cairn_txn::Parts::put_stamped(txn, PARTS, key, &row));
         let ballot = self.prepare(backend, Vec::new(), Duration::ZERO).await;
+        let _delivery = changes_schema(&backend.state).then(|| self.core.remote_state.get().schema_deliveries.clone());
         let committed = match rules::count_votes(ballot.votes.iter().copied()) {
             Some(Outcome::Commit(greatest)) => {
                 self.core.shared_clock().observe(Timestamp(greatest));

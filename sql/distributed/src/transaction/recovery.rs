@@ -38,6 +38,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(60);
 /// The coordinator's state for distributed transactions, snapshots and rebalancing.
 #[derive(Default)]
 pub(crate) struct Coordinator {
+    /// Each schema change holds a clone from its commit on the catalog shard until the participants have applied it.
+    pub(crate) schema_deliveries: Rc<()>,
     /// The cluster id, which is the prefix of all global transaction ids.
     cluster_id: OnceCell<String>,
     /// The global transaction ids of the commits in progress.

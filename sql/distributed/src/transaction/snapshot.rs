@@ -35,6 +35,7 @@ use cairn_txn::{Access, Timestamp};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 
+use crate::commit::driver::wait_for_schema_deliveries;
 use crate::commit::messages::CATALOG_SHARD;
 use crate::dml::batches;
 use crate::participant::pool::{self, DistributedState, Participant};
@@ -308,7 +309,8 @@ fn ensure_current_placement(backend: &mut Backend, prepared: &Prepared) -> Resul
         core.with_shard(|shard| shard.see_newest(&mut active.txn));
     }
     if snapshot_predates_move(&backend.catalog(), &backend.state, backend.remote_state.get(), prepared) {
-        Err(rows_moved_error(prepared).into())
+        let message = format!("a table was moved, rewritten or reindexed while the transaction ran: {}", prepared.text);
+        Err(serialization_failure(message).into())
     } else {
         Ok(())
     }
@@ -451,6 +453,10 @@ pub(crate) async fn hold_statement_snapshot(
             Some(words) => batches::run_participant_command(backend, replica_set, &words, deadline).await?,
             None => pool::with_participant(backend, replica_set, false, deadline, async |_, _| Ok(())).await?,
         }
+    }
+    // Between processes, the clock round waits for the prepared parts instead.
+    if Rc::strong_count(&backend.core.remote_state.get().schema_deliveries) > 1 && is_one_process(&backend.core) {
+        Box::pin(backend.interruptible(deadline, wait_for_schema_deliveries(&backend.core))).await?;
     }
     let time = SnapshotTime::choose(&backend.core, replica_sets, Scope::Statement);
     let time = backend.interruptible(deadline, time).await??;
