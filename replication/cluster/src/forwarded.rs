@@ -62,9 +62,12 @@ impl Forwarders {
 
     async fn monitor(self, instance: String, responds: impl AsyncFn() -> bool) {
         let mut failures = 0;
+        let registered = || self.0.borrow().get(&instance).map_or(0, Vec::len);
         loop {
+            let before = registered();
             let (responded, ()) = tokio::join!(timeout(CHECK_INTERVAL, responds()), sleep(CHECK_INTERVAL));
-            failures = if responded.unwrap_or(false) { 0 } else { failures + 1 };
+            // A new connection shows that the instance has resumed since the check.
+            failures = if responded.unwrap_or(false) || registered() > before { 0 } else { failures + 1 };
             let mut by_instance = self.0.borrow_mut();
             let Some(clients) = by_instance.get_mut(&instance) else { return };
             clients.retain(|client| client.strong_count() > 0);

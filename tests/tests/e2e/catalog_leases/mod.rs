@@ -81,10 +81,20 @@ fn no_instance_uses_the_old_catalog_after_ddl() {
         admin.ok("grant select on account to clerk");
         clerks.iter_mut().for_each(|clerk| assert_eq!(clerk.ok(READ).text(), "0"));
     }
+    // The leader ends a frozen instance's handed-over sessions at about the time when its lease expires.
+    drop(clerks);
 
     // The DDL waits out the lease of a frozen instance, whose open block then cannot continue.
-    let (mut frozen, mut clerk) = (open_block(&cluster, follower), connect(follower).expect("the role exists"));
-    clerk.ok(READ);
+    let mut sessions = None;
+    eventually(60, "neither session has used the leader", || {
+        const HANDOVERS: &str = "select sum(handovers) from cairn_stat_shards";
+        sessions = None;
+        let before = admin.ok(HANDOVERS).text();
+        let (_, clerk) = sessions.insert((open_block(&cluster, follower), connect(follower).expect("the role exists")));
+        clerk.ok(READ);
+        clerk.is_accepted() && admin.ok(HANDOVERS).text() == before
+    });
+    let (mut frozen, mut clerk) = sessions.expect("both have connected");
     let mut other = cluster.connect(0);
     cluster.instances[follower].signal(libc::SIGSTOP);
     let impatient = [(&mut admin, "lock table account"), (&mut other, "create role late")].map(|(client, ddl)| {
