@@ -98,7 +98,9 @@ fn write(
 pub(crate) fn load(directory: &Path) -> Result<(Persisted, Spaces), EngineError> {
     let path = directory.join(FILE);
     let mut offset = 0;
-    match File::open(&path).and_then(|file| read(BufReader::new(file), &mut offset)) {
+    // The previous process may have exited between the rename and its sync.
+    let synced = File::open(directory).and_then(|directory| directory.sync_all());
+    match synced.and_then(|()| File::open(&path)).and_then(|file| read(BufReader::new(file), &mut offset)) {
         Ok(loaded) => Ok(loaded),
         Err(error) => match error.kind() {
             ErrorKind::NotFound => Ok(Default::default()),

@@ -32,6 +32,9 @@ pub(crate) fn load<T: DeserializeOwned>(directory: &Path) -> Result<Option<T>, E
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         result => result.map_err(|error| EngineError::io("read the checkpoint", error))?,
     };
+    // The previous process may have exited between the rename and its sync.
+    let synced = File::open(directory).and_then(|directory| directory.sync_all());
+    synced.map_err(|error| EngineError::io("sync the checkpoint's directory", error))?;
     let intact = bytes.split_first_chunk().filter(|(crc, state)| u32::from_le_bytes(**crc) == crc32c::crc32c(state));
     let (_, state) = intact.ok_or_else(|| EngineError::Corrupt(format!("{} has a wrong checksum", path.display())))?;
     postcard::from_bytes(state).map(Some).map_err(|error| EngineError::Format(format!("{}: {error}", path.display())))

@@ -22,7 +22,12 @@ impl EmptySpaces {
         let path = directory.join(NAME);
         let damaged = || EngineError::Corrupt(format!("{} is damaged", path.display()));
         match fs::read(&path) {
-            Ok(bytes) => Self::decode(&bytes).ok_or_else(damaged).map(Some),
+            Ok(bytes) => {
+                // The previous process may have exited between the rename and its sync.
+                let synced = fs::File::open(directory).and_then(|directory| directory.sync_all());
+                synced.map_err(|error| EngineError::io(format!("sync {}", directory.display()), error))?;
+                Self::decode(&bytes).ok_or_else(damaged).map(Some)
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(EngineError::io(format!("read {}", path.display()), error)),
         }

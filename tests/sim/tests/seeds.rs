@@ -24,6 +24,15 @@ fn single_node_seeds_pass() {
     assert!(report.commits > SEEDS * 10, "a campaign of {} commits tests nothing", report.commits);
 }
 
+/// The process dies before it syncs a checkpoint's name. The restart deletes the large records that the checkpoint
+/// covers, and then the machine loses power.
+#[test]
+fn a_checkpoint_found_at_startup_survives_a_power_loss() {
+    for seed in [8_200_873, 8_201_346] {
+        run(&Plan::of(seed)).unwrap_or_else(|failure| panic!("{failure}"));
+    }
+}
+
 /// `make sim-cluster SEED=...` reproduces one seed.
 #[test]
 fn cluster_seeds_pass() {

@@ -45,6 +45,8 @@ pub(super) fn load(disk: &dyn Disk, directory: &Path) -> Result<Store, EngineErr
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Store::default()),
         Err(error) => return Err(EngineError::io(format!("read image {}", path.display()), error)),
     };
+    // The previous process may have exited between the rename and its sync.
+    disk.sync_dir(directory).map_err(|error| EngineError::io(format!("sync {}", directory.display()), error))?;
     decode(&bytes).ok_or_else(|| EngineError::Corrupt(format!("{} does not hold a whole image", path.display())))
 }
 
