@@ -134,7 +134,11 @@ fn a_standalone_server_founds_a_cluster_that_is_backed_up_and_recovered() {
     retried(&cluster.instances[1], "update account set balance = 1");
 
     let backup = cluster.instances[0].data().with_file_name("backup");
-    cluster.ask(0, &["backup", backup.to_str().expect("UTF-8")]).expect("a backup");
+    // The balancer is about to move a shard's leader, and a leader change makes a running backup fail.
+    eventually(90, "a backup completes", || {
+        let _ = std::fs::remove_dir_all(&backup);
+        cluster.ask(0, &["backup", backup.to_str().expect("UTF-8")]).inspect_err(|error| println!("{error}")).is_ok()
+    });
     cluster.instances.iter_mut().for_each(Server::kill);
     let mut restored = with_shards(Cluster::default().another(2), 2);
     restored.take_copy(&backup);
