@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use cairn_base::Timestamp;
 use cairn_base::seam::{Clock, SystemClock};
-use cairn_cluster::backup_points::{BackupPoint, BackupPointReport};
+use cairn_cluster::backup_points::{BackupPoint, BackupPointReport, CommitPosition};
 use cairn_cluster::frames::{self, Kind};
 use cairn_cluster::handshake::{Answer, Request};
 use cairn_cluster::{Credentials, KEEPALIVE_INTERVAL, ask};
@@ -51,8 +51,8 @@ pub(crate) struct Shared {
     points: RefCell<VecDeque<BackupPoint>>,
     /// The newest backup point that has been written.
     last_point: RefCell<Option<BackupPoint>>,
-    /// The range of log indexes that can be restored for each replica set. The primary one has the empty name.
-    restorable: RefCell<BTreeMap<String, (u64, u64)>>,
+    /// The base backup and the last archived index of each replica set. The primary one has the empty name.
+    restorable: RefCell<BTreeMap<String, (Start, u64)>>,
     /// Held during a base backup, so that only one runs at a time.
     turn: Arc<Mutex<()>>,
 }
@@ -66,11 +66,11 @@ impl Shared {
     fn is_restorable(&self) -> bool {
         let (last_point, restorable) = (self.last_point.borrow(), self.restorable.borrow());
         let Some(point) = last_point.as_ref() else { return false };
-        let is_kept = |(cluster, index): (&str, u64)| {
-            restorable.get(cluster).is_some_and(|(from, upto)| (*from..=*upto).contains(&index))
+        let is_kept = |(cluster, position): (&str, CommitPosition)| {
+            restorable.get(cluster).is_some_and(|(start, end)| start.can_restore(*end, position))
         };
-        let others = point.others.iter().map(|(cluster, position)| (cluster.as_str(), position.index));
-        others.chain([("", point.primary.index)]).all(is_kept)
+        let others = point.others.iter().map(|(cluster, position)| (cluster.as_str(), *position));
+        others.chain([("", point.primary)]).all(is_kept)
     }
 }
 
@@ -364,8 +364,8 @@ impl Archiver {
             if let Err(reason) = log.add(&piece).and_then(|()| self.add_points(generation, log.end().index)) {
                 return Ended::Broken(reason);
             }
-            let from = generation.start.index.max(generation.start.consistent_at);
-            self.shared.restorable.borrow_mut().insert(self.cluster.clone(), (from, log.end().index));
+            let archived = (generation.start.clone(), log.end().index);
+            self.shared.restorable.borrow_mut().insert(self.cluster.clone(), archived);
             if !self.is_wanted() {
                 break;
             }

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use cairn_base::Timestamp;
 use cairn_base::frame::{self, FrameError, FrameSeed};
-use cairn_cluster::backup_points::BackupPoint;
+use cairn_cluster::backup_points::{BackupPoint, CommitPosition};
 use cairn_cluster::os::{sync_parent, write_file};
 use cairn_cluster::wall_time;
 use cairn_raft::HistoryEnd;
@@ -50,6 +50,16 @@ pub(crate) struct Start {
     /// Whether other replica sets also store rows of the database.
     #[serde(rename = "is_part", default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_other_sets: bool,
+}
+
+impl Start {
+    /// Returns whether the base backup and its WAL up to index `end` can restore `position`.
+    pub(crate) fn can_restore(&self, end: u64, position: CommitPosition) -> bool {
+        // Elections and membership changes append entries without a commit, so the base backup's index can be above
+        // that of its newest commit.
+        let index = if position.at == self.at { position.index.max(self.index) } else { position.index };
+        self.at <= position.at && (self.index.max(self.consistent_at)..=end).contains(&index)
+    }
 }
 
 fn is_zero(number: &u64) -> bool {
@@ -311,5 +321,20 @@ impl Log {
         let file = OpenOptions::new().append(true).create_new(true).open(&path).map_err(failed("create", &path))?;
         sync_parent(&path).map_err(failed("create", &path))?;
         Ok((file, path))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_base_backup_after_an_election_restores_its_newest_commit() {
+        let start =
+            Start { index: 12, term: 2, at: 500, consistent_at: 0, cluster: String::new(), has_other_sets: false };
+        let [older, newest, later] = [(9, 400), (10, 500), (13, 600)].map(|(index, at)| CommitPosition { index, at });
+        assert_eq!([older, newest, later].map(|position| start.can_restore(12, position)), [false, true, false]);
+        let start = Start { consistent_at: 13, ..start };
+        assert_eq!([older, newest, later].map(|position| start.can_restore(13, position)), [false, false, true]);
     }
 }

@@ -57,7 +57,7 @@ pub(crate) fn make_plan(archive: &Path, until: Option<Timestamp>) -> Result<Plan
             return Ok(Plan { primary, others: BTreeMap::new(), point: None });
         }
         let end = generation.end()?.index;
-        for point in points.into_iter().rev().filter(|point| has(&generation, end, point.primary)) {
+        for point in points.into_iter().rev().filter(|point| generation.start.can_restore(end, point.primary)) {
             match others(archive, &point)? {
                 Ok(others) => {
                     let primary = SetPlan { generation, upto: StopAt::CommitPosition(point.primary) };
@@ -73,13 +73,7 @@ pub(crate) fn make_plan(archive: &Path, until: Option<Timestamp>) -> Result<Plan
 
 /// Returns whether the archive has the WAL of every replica set up to `point`, a backup point of `generation`.
 pub(crate) fn is_restorable(archive: &Path, generation: &Generation, point: &BackupPoint) -> Result<bool, Error> {
-    Ok(has(generation, generation.end()?.index, point.primary) && others(archive, point)?.is_ok())
-}
-
-/// Returns whether a generation whose WAL ends at index `end` can restore `position`.
-fn has(generation: &Generation, end: u64, position: CommitPosition) -> bool {
-    let from = generation.start.index.max(generation.start.consistent_at);
-    generation.start.at <= position.at && (from..=end).contains(&position.index)
+    Ok(generation.start.can_restore(generation.end()?.index, point.primary) && others(archive, point)?.is_ok())
 }
 
 /// Plans the replica sets other than the primary one. The inner error names one that cannot be restored to `point`.
@@ -89,7 +83,7 @@ fn others(archive: &Path, point: &BackupPoint) -> Result<Result<BTreeMap<String,
         let place = directory_of(cluster, archive);
         let mut set_plan = None;
         for generation in if place.exists() { generations(&place)? } else { Vec::new() } {
-            if has(&generation, generation.end()?.index, *position) {
+            if generation.start.can_restore(generation.end()?.index, *position) {
                 set_plan = Some(SetPlan { generation, upto: StopAt::CommitPosition(*position) });
             }
         }

@@ -150,8 +150,9 @@ impl Restorer<'_> {
         let dir = DataDir::open(Arc::new(RealDisk), into)?;
         let engines = self.storage.open_engines(&dir.path).map_err(Error::Storage)?;
         let (last, has_later_commit) = replay(&set_plan.generation, &engines, set_plan.upto)?;
+        // Only the timestamp identifies a commit. Either index can be that of a later entry without a commit.
         if let StopAt::CommitPosition(position) = set_plan.upto
-            && position.persisted() != last
+            && position.at != last.at.0
         {
             return Err(Failed::InvalidPoint);
         }

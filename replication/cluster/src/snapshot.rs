@@ -171,7 +171,9 @@ async fn send_rows(
     }
     let has_all = scan.await??;
     check_shard(replica, source.shard)?;
-    let newest = replica.with_shard(|shard| shard.durable_point().index.0).ok_or(Error::RoleChanged)?;
+    // A backup point names a commit, so this must not be a later entry without one.
+    let newest = replica.with_shard(|shard| shard.durable_point().index.min(shard.newest_index()));
+    let newest = newest.ok_or(Error::RoleChanged)?.0.max(base.index);
     let whole = if has_all { Vec::new() } else { newest.to_le_bytes().to_vec() };
     frames::write(stream, Kind::End, &whole).await.map_err(Error::from)
 }

@@ -6,6 +6,8 @@ use std::process::{Child, Command, Stdio};
 
 use cairn_tests::{Client, Cluster, ENGINES, Server, Traffic, eventually, files, seed, server};
 
+use crate::replicated_shards::retried;
+
 /// `cairn archive`, killed when it is dropped.
 struct Archiver(Child);
 
@@ -182,6 +184,27 @@ fn restores_a_sharded_cluster_to_a_point_in_time() {
     drop(archiver);
     let transfers = Traffic::check(&mut Cluster::from_backup(&then, 2).connect(0));
     assert!((1..=before).contains(&transfers), "{transfers} of {before}");
+}
+
+/// Elections and membership changes append Raft entries after the newest commit.
+#[test]
+fn restores_shards_that_are_idle_after_an_election() {
+    let mut cluster = Cluster::with_hot_tier(2);
+    cluster.add_hot();
+    cluster.add_hot();
+    cluster.until("hot/1: 2 copies.");
+    let mut client = cluster.connect(0);
+    client.ok("create table t (id int primary key) distributed by (id) in tier hot");
+    client.ok("insert into t select generate_series(1, 50)");
+    cluster.instances[1].kill();
+    cluster.instances[1].restart().expect("it restarts");
+    cluster.until("hot/1: 2 copies.");
+
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let [archive, restored] = ["archive", "restored"].map(|name| directory.path().join(name));
+    let _archiver = Archiver::start(&cluster, 0, &archive);
+    eventually(60, "the archive has a backup point", || restore(&archive, &restored, None).is_ok());
+    assert_eq!(retried(&Cluster::from_backup(&restored, 1).instances[0], "select count(*) from t"), "50");
 }
 
 /// `tests/fixtures/README.md` describes the contents of `fixtures/archive-1.tar.gz`.
