@@ -288,8 +288,7 @@ impl Archiver {
         };
         let is_its =
             |generation: &Generation| generation.start.cluster.is_empty() || generation.start.cluster == leader.number;
-        let newest = self.newest.take().filter(is_its);
-        let generation = match newest.filter(|generation| !self.is_expired(generation)) {
+        let generation = match self.newest.take().filter(is_its) {
             Some(generation) => generation,
             None => match self.begin(&leader).await {
                 Ok(generation) => generation,
@@ -307,10 +306,12 @@ impl Archiver {
         ended
     }
 
-    /// Returns whether the generation should end. An old one continues until this task may take a base backup.
-    fn is_expired(&mut self, generation: &Generation) -> bool {
+    /// Returns whether the generation should end. An old one continues while its WAL is empty, because a new base
+    /// backup would be the same, and then until this task may take one.
+    fn is_expired(&mut self, generation: &Generation, log: &Log) -> bool {
         let age = SystemClock::new().wall_micros().saturating_sub(Timestamp(generation.start.at).micros());
-        let is_old = Duration::from_micros(age) > self.options.generation_age_max;
+        let is_old =
+            Duration::from_micros(age) > self.options.generation_age_max && log.end().index > generation.start.index;
         if is_old && self.turn.is_none() {
             self.turn = self.shared.turn.clone().try_lock_owned().ok();
         }
@@ -353,7 +354,7 @@ impl Archiver {
             Ok((stream, _)) => stream,
             Err(error) => return Ended::Lost(error.into()),
         };
-        while !self.is_expired(generation) {
+        while !self.is_expired(generation, log) {
             let piece = match timeout(READ_TIMEOUT, frames::read(&mut stream)).await {
                 Ok(Ok((kind, piece))) if kind == Kind::History as u8 => piece,
                 Ok(Ok(_)) => break,

@@ -91,7 +91,7 @@ pub(crate) fn generations(archive: &Path) -> Result<Vec<Generation>, Error> {
             .map_err(|error| Error::failed(format!("{} is damaged", file.display()), error))?;
         generations.push(Generation { directory, start });
     }
-    generations.sort_by_key(|generation| generation.start.at);
+    generations.sort_by_key(|generation| (generation.start.at, generation.start.index));
     Ok(generations)
 }
 
@@ -120,7 +120,10 @@ impl Generation {
         write_file(&new.join("START"), &text).map_err(failed("write", &new))?;
         let time = wall_time(Timestamp(start.at))
             .ok_or_else(|| Error::Archive("the timestamp of the base backup is out of range".to_owned()))?;
-        let directory = archive.join(time.format("%Y-%m-%dT%H-%M-%S%.3fZ").to_string());
+        let name = time.format("%Y-%m-%dT%H-%M-%S%.3fZ").to_string();
+        // Two base backups have the same time if nothing was committed between them.
+        let directory =
+            archive.join(if archive.join(&name).exists() { format!("{name}-{}", start.index) } else { name });
         std::fs::rename(&new, &directory).map_err(failed("create", &directory))?;
         sync_parent(&directory).map_err(failed("write", archive))?;
         Ok(Self { directory, start })

@@ -13,9 +13,13 @@ struct Archiver(Child);
 
 impl Archiver {
     fn start(cluster: &Cluster, peer: usize, archive: &Path) -> Self {
+        Self::with_options(cluster, peer, archive, &[])
+    }
+
+    fn with_options(cluster: &Cluster, peer: usize, archive: &Path, options: &[&str]) -> Self {
         let mut command = server::command(&server::binary());
         command.arg("archive").arg(archive).args(["--peer", &format!("127.0.0.1:{}", cluster.peers[peer])]);
-        Self(command.stdout(Stdio::null()).spawn().expect("the cairn binary can be run"))
+        Self(command.args(options).stdout(Stdio::null()).spawn().expect("the cairn binary can be run"))
     }
 }
 
@@ -205,6 +209,21 @@ fn restores_shards_that_are_idle_after_an_election() {
     let _archiver = Archiver::start(&cluster, 0, &archive);
     eventually(60, "the archive has a backup point", || restore(&archive, &restored, None).is_ok());
     assert_eq!(retried(&Cluster::from_backup(&restored, 1).instances[0], "select count(*) from t"), "50");
+}
+
+#[test]
+fn a_database_that_is_idle_for_longer_than_a_generation_stays_restorable() {
+    let cluster = Cluster::start(1);
+    cluster.connect(0).ok("create table t as select 7 as id");
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let [archive, restored] = ["archive", "restored"].map(|name| directory.path().join(name));
+    let _archiver = Archiver::with_options(&cluster, 0, &archive, &["--days", "0"]);
+    eventually(60, "the archive begins", || archive.exists() && !parts(&archive).is_empty());
+    let idle = now(&mut cluster.connect(0));
+    eventually(60, "the archive covers the idle time", || restore(&archive, &restored, Some(&idle)).is_ok());
+    assert_eq!(restored_node(&archive, Some(&idle)).connect().ok("select id from t").text(), "7");
+    cluster.connect(0).ok("insert into t values (8)");
+    eventually(60, "a commit starts a generation", || parts(&archive).len() > 1);
 }
 
 /// `tests/fixtures/README.md` describes the contents of `fixtures/archive-1.tar.gz`.
