@@ -10,11 +10,13 @@ import json
 import os
 import re
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
 import time
 from pathlib import Path
+from typing import TextIO
 
 from output import NoFigure, Output
 from steps import STEPS
@@ -23,14 +25,25 @@ from tables import BLOCKS, capacity_plot
 PERFORMANCE, README, RESULTS = "docs/performance.md", "README.md", "bench-suite/results"
 BLOCK = re.compile(r"<!-- measured: (\w+) -->\n.*?<!-- end -->", re.DOTALL)
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", Path.home() / ".cache/cairn/target")).resolve()
+
+
+def test_program(source: str) -> str:
+    """Finds a test program that `make figures` has built. `cargo test` would replace the server during the run."""
+    messages = TARGET / "test-programs.json"
+    for message in map(json.loads, messages.read_text().splitlines() if messages.exists() else []):
+        if message.get("executable") and message["target"]["src_path"].endswith(source):
+            return str(message["executable"])
+    return ""
+
+
 # The environment can override these variables of the commands.
 PROGRAMS = {
     "CAIRN_BIN": f"{TARGET}/release/cairn",
     "SUITE": f"{TARGET}/release/bench-suite",
     "PEERS": f"{TARGET}/release/bench-peers",
     "BENCH_LIBRARY": f"{TARGET}/release/bench-library",
-    "E2E": "cargo test --release --workspace --test e2e --",
-    "SIMULATOR_TESTS": "cargo test --release --workspace --test it --",
+    "E2E": test_program("tests/tests/e2e/main.rs"),
+    "SIMULATOR_TESTS": test_program("tests/sim-tiers/tests/it/main.rs"),
     "DIST": "dist",
     "TOOLS": os.environ.get("CAIRN_TOOLS", f"{Path.home()}/.cache/cairn/tools"),
     "POSTGRES_BIN": os.environ.get("PG_BIN", ""),
@@ -54,6 +67,27 @@ def check_setup(is_tiny: bool) -> None:
         sys.exit("commit the changed source files first, because the figures name their commit")
 
 
+def warn_of_missing_programs() -> None:
+    built = "CAIRN_BIN", "SUITE", "PEERS", "BENCH_LIBRARY", "E2E", "SIMULATOR_TESTS"
+    installed = "redis-server", "redis-benchmark", "tarantool", "sysbench", "valgrind", "strace", "ss", "node"
+    packages = "cairn_embedded-*.whl", "cairn-wasm-*.tgz"
+    missing = [f"${name}" for name in built if not shutil.which(os.environ[name].split(" ")[0])]
+    missing += [name for name in installed if not shutil.which(name)]
+    missing += [f"$DIST/{name}" for name in packages if not any(Path(os.environ["DIST"]).glob(name))]
+    if missing:
+        print(f"warning: some steps need {', '.join(missing)}", flush=True)
+
+
+def run_command(command: str, minutes: float, variables: dict[str, str], log: TextIO) -> int:
+    """Returns a command's exit status. A timeout or an interruption ends its whole process group."""
+    arguments = ["timeout", "--verbose", "--kill-after=10", f"{minutes}m", "bash", "-euc", command]
+    with subprocess.Popen(arguments, env=variables, stdin=subprocess.DEVNULL, stdout=log, stderr=log) as process:
+        try:
+            return process.wait()
+        finally:
+            process.terminate()
+
+
 def measure(name: str, directory: Path, is_tiny: bool) -> bool:
     """Runs a step unless it has finished, and returns whether it has succeeded."""
     command, done = command_of(name, is_tiny), directory / "done"
@@ -65,7 +99,7 @@ def measure(name: str, directory: Path, is_tiny: bool) -> bool:
     began = time.monotonic()
     with tempfile.TemporaryDirectory() as data, (directory / "log").open("w") as log:
         variables = os.environ | {"OUT": str(directory), "DATA": data}
-        status = subprocess.call(["bash", "-euc", command], env=variables, stdout=log, stderr=log)
+        status = run_command(command, STEPS[name].timeout_minutes, variables, log)
     print(f"{time.monotonic() - began:.0f} s" + (f", failed: see {log.name}" if status else ""), flush=True)
     if status == 0:
         done.write_text(command)
@@ -140,10 +174,13 @@ def main() -> None:
         print(f"{sum(step.minutes for step in STEPS.values() if step.is_default):.0f} minutes; * runs only if named")
         return
     os.environ.update(PROGRAMS | os.environ)
+    os.environ["PATH"] += f":{os.environ['TOOLS']}/bin"
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     commit = capture("git", "rev-parse", options.write or "HEAD")[:8]
     directory = TARGET / "figures" / ("tiny" if options.tiny else commit)
     if not options.write:
         check_setup(options.tiny)
+        warn_of_missing_programs()
         names = options.steps or [name for name, step in STEPS.items() if step.is_default]
         print(f"output: {directory}")
         if failed := [name for name in names if not measure(name, directory / name, options.tiny)]:

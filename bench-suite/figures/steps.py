@@ -12,6 +12,10 @@ class Step(NamedTuple):
     command: str
     is_default: bool = True
 
+    @property
+    def timeout_minutes(self) -> float:
+        return 3 * self.minutes + 4
+
 
 def suite(minutes: float, arguments: str, program: str = "$SUITE") -> Step:
     """Runs a benchmark that writes a result file."""
@@ -42,21 +46,26 @@ PAPERS = "art lsm-compaction group-commit hybrid-indexes concurrency-control"
 STEPS = {
     "pgbench": suite(4, "pgbench --modes prepared --count false {--seconds 2|--seconds 1 --rounds 1 --scale 1}"),
     "tpcc": suite(
-        4,
+        5,
         "tpcc --subjects memtx,postgres-read-committed,postgres-serializable --seconds {5|1} --warm-up {8|1} "
         "{|--rounds 1 --warehouses 1 --customers 30 --items 1000}",
     ),
-    "keyvalue": suite(1.5, "keyvalue --workloads get,put,bank --clients 8 --millis {1000|50 --rows 1000}", "$PEERS"),
+    "keyvalue": suite(
+        1.5,
+        "keyvalue --subjects memtx,vinyl,postgres,redis,tarantool,sqlite --workloads get,put,bank --clients 8 "
+        "--millis {1000|50 --rows 1000}",
+        "$PEERS",
+    ),
     "app": suite(2, f"app --subjects memtx,postgres {APPLICATION}"),
     "app-small": suite(0.5, "app --subjects memtx,postgres --scale {0.1|0.002} --millis {50|1}"),
     "forum": suite(3, f"forum {APPLICATION}"),
     "parcels": suite(2, f"parcels --subjects memtx,postgres {APPLICATION}"),
     "sysbench": suite(2, "sysbench --seconds {2|1 --rounds 1 --rows 1000}"),
     "vectors": suite(1.5, "vectors --subjects memtx,postgres --rows {50000|300}"),
-    "tpch": with_tpch(1, suite(5, f"tpch --data $DATA {ANALYTICS}")),
+    "tpch": with_tpch(1, suite(6, f"tpch --data $DATA {ANALYTICS}")),
     "everyday": suite(2, "everyday --subjects memtx,duckdb --rounds {4|1} --scale {0.5|0.01}"),
     "tpcds": Step(
-        2.5,
+        4,
         "$TOOLS/tpcds-python/bin/python bench-suite/src/tpcds/data.py $DATA {0.1|0.01} && "
         "$SUITE tpcds --data $DATA --subjects memtx,postgres --rounds 1 --seconds 20 --again 0 --results $OUT",
     ),
@@ -65,12 +74,12 @@ STEPS = {
     "cluster": scenario(2, "measure-cluster", "{20|1} --seconds {3|1}"),
     "syncs": scenario(0.3, "count-syncs"),
     "joining": scenario(1, "measure-joining", "{1|0}"),
-    "data-centres": test(1.5, "data_centres::two_data_centres data_centres::three_data_centres"),
+    "data-centres": test(3, "two_data_centres_and_an_arbiter_keep_writing three_data_centres_survive"),
     "subscription": Step(0.5, "SCALE={10|1} TRANSACTIONS={5000|50} scripts/subscription-rates $CAIRN_BIN"),
     "streams": Step(
         1.5, "ROWS={5000000|1000} MESSAGES={500000|5000} scripts/stream-costs $CAIRN_BIN $TOOLS/python/bin/python"
     ),
-    "slot": scenario(4, "count-instructions", "--slot"),
+    "slot": scenario(3, "count-instructions", "--slot --no-consumer"),
     "reader-cores": scenario(0.7, "measure-cores", "{3|1} --clients 32 --threads 2"),
     "cores": scale(1.3, "cores", "{1,2,4,8|1,4}"),
     "machines": scale(2, "machines", "{1,2,4,8|1,4}"),
@@ -81,10 +90,10 @@ STEPS = {
         4, "distributed_queries::measurements::", "CAIRN_TPCH_PERMILLE={500|10} CAIRN_ROUNDS={3|1 CAIRN_ROWS=20000}"
     ),
     "compute": test(0.5, "routines_run_on_the_compute_instance", "CAIRN_CALLS={1000|50}"),
-    "messages": test(1.5, "size::{hundreds|sixteen}", program="$SIMULATOR_TESTS"),
+    "messages": test(3, "size::{hundreds|sixteen}", program="$SIMULATOR_TESTS"),
     "moves": scenario(1.2, "measure-moves", "{10|1}"),
     "recovery": suite(2, "recovery --rounds 1 --megabytes {250|1}"),
-    "recovery-large": suite(2.5, "recovery --rounds 1 --states image --subjects memtx,postgres --megabytes {2000|2}"),
+    "recovery-large": suite(3.5, "recovery --rounds 1 --states image --subjects memtx,postgres --megabytes {2000|2}"),
     "baked": with_tpch(0.1, Step(0.7, "$TOOLS/bench-python/bin/python bench-suite/src/tpch/baked.py $CAIRN_BIN $DATA")),
     "library": Step(0.7, "$BENCH_LIBRARY {5 300|1 20}"),
     "python": Step(
@@ -92,12 +101,17 @@ STEPS = {
         "python3 -m zipfile -e $DIST/cairn_embedded-*.whl $DATA && "
         "PYTHONPATH=$DATA python3 bench-suite/library/calls.py",
     ),
-    "wasm": Step(1, "scripts/wasm test $DIST measure"),
+    "wasm": Step(1.5, "scripts/wasm test $DIST measure"),
     "plugins": scenario(0.9, "measure-plugins"),
     "redis": scenario(2.5, "measure-redis"),
     "cql": test(0.5, "cql::measure_the_cpu_time_of_an_insert", "CAIRN_ROWS={1000|10}"),
     "log": suite(0.7, "log --writers 1,64 --bytes 300,4096 {--rounds 6|--rounds 1 --millis 20}"),
-    "index": suite(1.5, "index --keys dense,sparse,composite --counted-keys 0 --rounds 1 {|--counts 1000}", "$PEERS"),
+    "index": suite(
+        0.7,
+        "index --subjects 'memtx tree,congee,masstree,std BTreeMap' --keys dense,sparse,composite --counted-keys 0 "
+        "--rounds 1 {|--counts 1000}",
+        "$PEERS",
+    ),
     "vinyl": suite(1, "engines --using vinyl --counted-rows 0 --seconds 0 {|--rows 1000 --operations 1000}"),
     # These need a checkout of ClickBench, another build, or much time and disk space.
     "clickbench": Step(

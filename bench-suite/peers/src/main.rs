@@ -45,6 +45,9 @@ struct Cli {
 enum Command {
     /// Compares in-memory ordered indexes.
     Index {
+        /// Indexes to measure, by their names in the result; all by default.
+        #[arg(long, value_delimiter = ',')]
+        subjects: Vec<String>,
         #[command(flatten)]
         options: cairn_bench_suite::index::Options,
         #[command(flatten)]
@@ -87,8 +90,9 @@ fn main() -> ExitCode {
 fn run(command: Command) -> Result<(), BenchError> {
     match command {
         Command::TpchData { directory, scale } => cairn_bench_suite::tpch::data::write(&directory, scale),
-        Command::Index { options, common } => {
-            let (entries, recorded) = (index::entries(), format!("{options:?}"));
+        Command::Index { subjects, options, common } => {
+            let (mut entries, recorded) = (index::entries(), format!("{options:?}"));
+            entries.retain(|entry| subjects.is_empty() || subjects.contains(&entry.subject.name));
             if options.counted.is_some() {
                 return counted(&common, |_| cairn_bench_suite::index::count(&options, &entries));
             }

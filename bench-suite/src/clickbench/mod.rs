@@ -19,6 +19,8 @@ const TABLE: &str = "hits";
 
 /// Options of the workload.
 #[derive(Clone, Debug, Args)]
+// clap names a group after its struct, and the flattened struct has the same name.
+#[group(skip)]
 pub struct Options {
     /// The `postgresql` directory of a ClickBench checkout.
     #[arg(long)]

@@ -42,6 +42,9 @@ pub struct Options {
     /// Counts only tpcb-like: without a replication slot, with an idle one, and while pg_recvlogical streams it.
     #[arg(long)]
     slot: bool,
+    /// Omits the count with pg_recvlogical.
+    #[arg(long, requires = "slot")]
+    no_consumer: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -88,6 +91,9 @@ pub(super) fn count(options: &Options, directory: &Path) -> Result<(), BenchErro
         initialize_pgbench(&server, 1)?;
         server.stop()?;
         for (script, slot) in workloads {
+            if options.no_consumer && slot == Slot::Streaming {
+                continue;
+            }
             let (many, time) = run(&launch, &template, (script, slot), MANY, Duration::ZERO, &directory)?;
             let (few, _) = run(&launch, &template, (script, slot), FEW, time, &directory)?;
             let each = (many - few) / f64::from(MANY - FEW);
