@@ -13,7 +13,7 @@
 //! **Stored keys.** Each space gets an internal number that is never reused. A row's key is that number (4 bytes,
 //! big-endian) followed by the user's key. The commit timestamp is RocksDB's *user-defined timestamp*, so RocksDB
 //! itself implements versions, snapshot reads, both scan directions and the removal of old versions.
-//! `docs/decisions.md` has the measurement behind that choice.
+//! `docs/decisions.md` has the reason behind that choice.
 //!
 //! **No separate WAL.** The shared log already has every batch. A crash leaves a prefix of the batches, because they
 //! all go through the memtables of one column family, which are flushed in order. Each batch stores its log index, from
