@@ -200,6 +200,8 @@ fn restores_shards_that_are_idle_after_an_election() {
     let mut client = cluster.connect(0);
     client.ok("create table t (id int primary key) distributed by (id) in tier hot");
     client.ok("insert into t select generate_series(1, 50)");
+    // Background commits follow a write, and must precede the election.
+    std::thread::sleep(std::time::Duration::from_secs(2));
     cluster.instances[1].kill();
     cluster.instances[1].restart().expect("it restarts");
     cluster.until("hot/1: 2 copies.");
@@ -213,7 +215,7 @@ fn restores_shards_that_are_idle_after_an_election() {
 
 #[test]
 fn a_database_that_is_idle_for_longer_than_a_generation_stays_restorable() {
-    let cluster = Cluster::start(1);
+    let cluster = Cluster::with_hot_tier(1);
     cluster.connect(0).ok("create table t as select 7 as id");
     let directory = tempfile::tempdir().expect("a temporary directory");
     let [archive, restored] = ["archive", "restored"].map(|name| directory.path().join(name));
