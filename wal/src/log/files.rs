@@ -20,6 +20,8 @@ use crate::segment::{
 
 /// A segment that is less than `1 / LITTLE` full is so fast to read that rotating it is not worthwhile.
 const LITTLE: u64 = 64;
+/// Once the active segment is `1 / EXPEDITE_DIVISOR` full, the next one is prepared at full speed.
+const EXPEDITE_DIVISOR: u64 = 3;
 
 /// A segment and the index of its first record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -103,6 +105,9 @@ impl Files {
         let waited = rotated && !self.preparer.is_ready();
         if rotated {
             self.rotate(group.first(), last, durable, sync)?;
+        }
+        if self.active.end + group.frame_bytes() as u64 > self.active.capacity / EXPEDITE_DIVISOR {
+            self.preparer.expedite();
         }
         let bytes = group.frame_bytes() + if rotated { SEGMENT_HEADER_BYTES } else { 0 };
         let (buffer, skip) = group.seal(self.seed(), durable, &self.active.last_page);

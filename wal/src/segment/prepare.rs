@@ -4,8 +4,10 @@ use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use cairn_base::seam::{Disk, DiskFile, OpenMode};
 
@@ -14,6 +16,13 @@ use crate::Failure;
 
 /// The file name of a segment during preallocation. Recovery deletes this file.
 pub(crate) const TEMPORARY_NAME: &str = "prepare.tmp";
+
+/// A new segment is zero-filled and synced in steps of this size, because commits queue behind each sync.
+const STEP_BYTES: u64 = 1 << 20;
+/// The pause after each step, which leaves the device to commits.
+const STEP_PAUSE: Duration = Duration::from_millis(5);
+/// The largest last step. A small segment needs no pause.
+const LAST_STEP_BYTES: u64 = 8 << 20;
 
 /// A file that is ready to become a segment: its space is allocated and its name is durable, but it has no header yet.
 #[derive(Debug)]
@@ -45,6 +54,8 @@ pub(crate) struct Preparer {
     ready: Option<io::Result<PreparedSegment>>,
     /// Set if the last attempt found the disk full and the next one has not completed.
     full: Option<Arc<Failure>>,
+    /// Whether the worker may pause, because the requested segment is not needed soon.
+    may_pause: Arc<AtomicBool>,
     pub(crate) retire_failures: u64,
 }
 
@@ -63,9 +74,11 @@ impl Preparer {
         spares_max: usize,
         background: bool,
     ) -> io::Result<Self> {
-        let workshop = Workshop { disk, dir, segment_bytes, spares_max, spares: VecDeque::new() };
+        let may_pause = Arc::new(AtomicBool::new(false));
+        let workshop =
+            Workshop { disk, dir, segment_bytes, spares_max, spares: VecDeque::new(), may_pause: may_pause.clone() };
         let place = if background { Self::thread(workshop)? } else { Place::Here(workshop) };
-        Ok(Self { place, ready: None, full: None, retire_failures: 0 })
+        Ok(Self { place, ready: None, full: None, may_pause, retire_failures: 0 })
     }
 
     fn thread(mut workshop: Workshop) -> io::Result<Place> {
@@ -85,7 +98,13 @@ impl Preparer {
 
     /// Requests segment `number`. Call [`Self::take`] before the next request.
     pub(crate) fn request(&mut self, number: SegmentNumber) {
+        self.may_pause.store(matches!(self.place, Place::Thread { .. }) && self.full.is_none(), Ordering::Relaxed);
         self.send(Job::Prepare(number));
+    }
+
+    /// Makes the worker finish the requested segment without further pauses.
+    pub(crate) fn expedite(&self) {
+        self.may_pause.store(false, Ordering::Relaxed);
     }
 
     /// Deletes or recycles segments whose records are no longer needed.
@@ -121,6 +140,7 @@ impl Preparer {
 
     /// Waits for the requested segment and returns it.
     pub(crate) fn take(&mut self) -> io::Result<PreparedSegment> {
+        self.expedite();
         loop {
             if let Some(ready) = self.ready.take() {
                 return ready;
@@ -163,6 +183,7 @@ impl Preparer {
 
 impl Drop for Preparer {
     fn drop(&mut self) {
+        self.expedite();
         if let Place::Thread { jobs, handle, .. } = &mut self.place {
             *jobs = None;
             // A panic of the thread has already been printed, and `drop` cannot report it.
@@ -179,6 +200,7 @@ struct Workshop {
     segment_bytes: u64,
     spares_max: usize,
     spares: VecDeque<SegmentNumber>,
+    may_pause: Arc<AtomicBool>,
 }
 
 impl Workshop {
@@ -216,6 +238,11 @@ impl Workshop {
     fn make(&self, number: SegmentNumber, source: &Path, recycled: bool) -> io::Result<PreparedSegment> {
         let path = self.path(number);
         let file = self.disk.open(source, OpenMode::Write)?;
+        while self.may_pause.load(Ordering::Relaxed) && file.len()? + LAST_STEP_BYTES < self.segment_bytes {
+            file.allocate(file.len()? + STEP_BYTES)?;
+            file.sync_data()?;
+            std::thread::sleep(STEP_PAUSE);
+        }
         file.allocate(self.segment_bytes)?;
         file.sync_data()?;
         self.disk.rename(source, &path)?;
@@ -285,4 +312,25 @@ fn kind(error: &io::Error) -> io::ErrorKind {
 /// Returns whether the disk or the quota is full.
 pub(crate) fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
+#[cfg(test)]
+mod tests {
+    use cairn_base::seam::sim::SimDisk;
+
+    use super::*;
+
+    #[test]
+    fn only_the_background_thread_fills_a_segment_in_steps() {
+        for (background, syncs) in [(true, 4), (false, 1)] {
+            let (disk, bytes) = (Arc::new(SimDisk::new()), LAST_STEP_BYTES + 3 * STEP_BYTES);
+            let mut preparer = Preparer::new(disk.clone(), "/".into(), bytes, 0, background).expect("a worker");
+            preparer.request(SegmentNumber(1));
+            while !preparer.is_ready() {
+                std::thread::sleep(STEP_PAUSE);
+            }
+            assert_eq!(preparer.take().expect("a segment").capacity, bytes);
+            assert_eq!(disk.data_syncs(), syncs);
+        }
+    }
 }
