@@ -1,6 +1,7 @@
 """Generators of the marked blocks. Each has its block's name, and its parameters name the steps that it reads."""
 
 import json
+import re
 from collections.abc import Callable, Iterable
 from statistics import geometric_mean, median
 
@@ -87,7 +88,8 @@ def headlines(pgbench: Output, app: Output, tpch: Output) -> str:
 def environment(tpch: Output, keyvalue: Output) -> str:
     machine = tpch.result["machine"]
     versions = {peer["name"]: peer["version"] for run in (tpch, keyvalue) for peer in run.result["subjects"]}
-    peers = "; ".join(f"{name}: {versions[name]}" for name in (POSTGRES, "duckdb", "redis", "sqlite WAL"))
+    labels = {POSTGRES: "PostgreSQL", "duckdb": "DuckDB", "redis": "Redis", "sqlite WAL": "SQLite"}
+    peers = ", ".join(label + " " + re.findall(r"\d[\d.]+", versions[name])[0] for name, label in labels.items())
     return (
         f"The server is the release build of `{machine['commit'][:8]}`, on {machine['processors']} CPUs "
         f"({machine['cpu']}) with {machine['memory_bytes'] / 2**30:.0f} GiB of RAM. The peers are {peers}."
