@@ -217,14 +217,12 @@ mod tests {
             return;
         }
         let tracked = output(Command::new("git").arg("ls-files").current_dir(root)).expect("git lists the files");
-        let citing = tracked
-            .lines()
-            .filter(|file| file.ends_with(".md") || (file.starts_with("bench-suite/") && file.ends_with(".rs")));
+        let citing = tracked.lines().filter(|file| file.ends_with(".md"));
         let text: String = citing.filter_map(|file| std::fs::read_to_string(root.join(file)).ok()).collect();
         let results: Vec<&str> = tracked.lines().filter_map(|file| file.strip_prefix("bench-suite/results/")).collect();
         assert!(!results.is_empty(), "git lists no results");
         for name in results {
-            assert!(text.contains(name), "no page or test cites bench-suite/results/{name}: cite it or remove it");
+            assert!(text.contains(name), "no page cites bench-suite/results/{name}: cite it or remove it");
             Run::load(&root.join("bench-suite/results").join(name)).expect("the result file loads");
         }
     }

@@ -182,11 +182,20 @@ mod tests {
     use std::path::Path;
 
     use super::*;
+    use crate::run::Metric;
+
+    /// Loads a published result of `suite`. Its file name changes with each `make figures`.
+    fn published(suite: &str) -> Run {
+        let results = Path::new(env!("CARGO_MANIFEST_DIR")).join("results");
+        let files = results.read_dir().expect("the results are listed");
+        let runs = files.map(|file| Run::load(&file.expect("an entry").path()).expect("the result file loads"));
+        runs.filter(|run| run.suite == suite).min_by_key(|run| run.started.clone()).expect("a result of the suite")
+    }
 
     #[test]
     fn engines_are_shown_in_one_table() {
-        let results = Path::new(env!("CARGO_MANIFEST_DIR")).join("results");
-        let run = Run::load(&results.join("engines-20261122084659-6af7de1c.json")).expect("the result file loads");
+        let mut run = published("engines");
+        run.add(&run.cases()[0], "vinyl", &Metric::lower("get instructions"), 9000.0);
         let text = table(&run, &[]);
         let headers = text.lines().filter(|line| line.contains(" vinyl ") && line.contains(" bare RocksDB"));
         assert_eq!(headers.count(), 1, "{text}");
@@ -200,9 +209,7 @@ mod tests {
 
     #[test]
     fn recovery_table_shows_times_and_lost_rows() {
-        let results = Path::new(env!("CARGO_MANIFEST_DIR")).join("results");
-        let run = Run::load(&results.join("recovery-20261219003201-5f6e8b58.json")).expect("the result file loads");
-        let text = table(&run, &[]);
+        let text = table(&published("recovery"), &[]);
         for metric in ["checkpoint MB/s", "first answer s", "in memory s", "lost rows"] {
             assert!(text.contains(&format!("\n  {metric}  ")), "{metric} in\n{text}");
         }
