@@ -115,6 +115,7 @@ mod placements;
 mod plan_caches;
 mod planner;
 mod plugins;
+mod point_reads_during_ddl;
 mod privilege_sessions;
 mod privileges;
 mod protocol;

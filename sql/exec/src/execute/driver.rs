@@ -284,7 +284,7 @@ impl Run<'_> {
     async fn resolve(&self, backend: &mut Backend, stop: Stop, progress: &mut Progress) -> Result<Next, Failure> {
         progress.fetches += u32::from(matches!(&stop, Stop::Fetch(task) if task.awaited_part().is_none()));
         let may_leave = self.can_escalate && self.plan.is_read_only();
-        let can_resume = backend.statement.scratch.can_resume();
+        let (can_resume, version) = (backend.statement.scratch.can_resume(), backend.catalog_version());
         let request = backend.statement.scratch.execution.as_mut().and_then(|execution| execution.take_request());
         match stop {
             Stop::Aside if may_leave && request.is_none() => return Ok(Next::Escalate),
@@ -299,6 +299,11 @@ impl Run<'_> {
                 }
                 served => served?,
             },
+            Stop::Fetch(_) if may_leave && !can_resume => match backend.resolve_stop(stop, self.deadline).await {
+                Err(Failure::Sql(error))
+                    if error.state() == SqlState::UNDEFINED_TABLE && version != backend.catalog_version() => {}
+                fetched => fetched?,
+            },
             Stop::Pause => {
                 backend.yield_and_check(self.deadline).await?;
                 progress.last_yield = backend.core.instant();
@@ -308,6 +313,11 @@ impl Run<'_> {
         if backend.core.instant().duration_since(progress.last_yield) > SLICE {
             backend.yield_and_check(self.deadline).await?;
             progress.last_yield = backend.core.instant();
+        }
+        // An autocommit point read waits without table locks, so DDL may have replaced its table. Escalation takes the
+        // locks and binds the statement again.
+        if may_leave && !can_resume && version != backend.catalog_version() {
+            return Ok(Next::Escalate);
         }
         Ok(if can_resume { Next::Resume } else { Next::Restart })
     }
