@@ -88,3 +88,14 @@ fn ssl_shows_whether_clients_can_use_tls() {
     let shown = server.psql(&["-Atc", "show ssl"]);
     assert_eq!(String::from_utf8_lossy(&shown.stdout), "on\n");
 }
+
+#[test]
+fn a_revoke_without_effect_sends_a_warning() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    for objects in ["function lower(text)", "language sql", "all functions in schema public, pg_catalog"] {
+        let sent = notices(&mut client, &format!("revoke all on {objects} from public"));
+        assert_eq!(sent, ["01000: REVOKE on built-in objects has no effect in Cairn"], "{objects}");
+    }
+    assert!(notices(&mut client, "revoke all on all functions in schema public from public").is_empty());
+}

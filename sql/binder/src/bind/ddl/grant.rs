@@ -21,7 +21,13 @@ pub(super) fn bind_grant(binder: &mut Binder<'_>, grant: &Grant) -> Result<Ddl, 
     let (kind, objects) = match &grant.on {
         GrantOn::Relations(names) => granted_relations(binder, names, None)?,
         GrantOn::Sequences(names) => granted_relations(binder, names, Some("sequence"))?,
-        GrantOn::AllIn(kind, schemas) => granted_in_schemas(binder, &kind.text, schemas)?,
+        GrantOn::AllIn(kind, schemas) => {
+            let has_built_ins = schemas.iter().any(|schema| &*schema.text == "pg_catalog");
+            if grant.revoke && has_built_ins && matches!(&*kind.text, "functions" | "routines") {
+                warn_of_ignored_revoke(binder);
+            }
+            granted_in_schemas(binder, &kind.text, schemas)?
+        }
         GrantOn::Schemas(names) => {
             let objects = names.iter().map(|name| {
                 let schema = granted_schema(binder, name)?;
@@ -263,11 +269,18 @@ fn granted_in_schemas(binder: &Binder<'_>, what: &str, schemas: &[Name]) -> Resu
     Ok((kind, objects))
 }
 
+fn warn_of_ignored_revoke(binder: &mut Binder<'_>) {
+    binder.warning("REVOKE on built-in objects has no effect in Cairn");
+}
+
 /// Binds GRANT or REVOKE on built-in functions, languages and similar objects, which every role may use.
-fn grant_built_in(binder: &Binder<'_>, grant: &Grant) -> Result<Ddl, SqlError> {
+fn grant_built_in(binder: &mut Binder<'_>, grant: &Grant) -> Result<Ddl, SqlError> {
     grant.roles.iter().try_for_each(|name| resolve_grantee(binder, name).map(drop))?;
     if grant.revoke && !binder.settings.shared.roles.is_empty() {
         return Err(SqlError::unsupported("REVOKE on built-in objects"));
+    }
+    if grant.revoke {
+        warn_of_ignored_revoke(binder);
     }
     let specs = if let GrantOn::Objects(specs) = &grant.on { specs.as_slice() } else { &[] };
     let restricted = specs.iter().find_map(|spec| match spec {
