@@ -120,6 +120,7 @@ impl TxnError {
             Self::Engine(EngineError::Corrupt(_)) => "XX001",
             Self::Engine(EngineError::Io { .. }) => "58030",
             Self::Engine(EngineError::NoSuchSpace(_)) => "42P01",
+            Self::Engine(EngineError::BadOption(_)) => "22023",
             Self::LogRefused { .. } => "58000",
             Self::NotResident(_) | Self::Engine(_) => "XX000",
             Self::Poisoned { fate: CommitOutcome::Unknown, .. } => "40003",

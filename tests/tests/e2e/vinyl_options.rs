@@ -1,4 +1,4 @@
-//! The configuration key `instance.vinyl.options`.
+//! The configuration key `instance.vinyl.options`, and the engine options of a table.
 
 use cairn_tests::Server;
 
@@ -27,4 +27,13 @@ fn options_are_checked_and_may_change_between_restarts() {
     server.set_parameter(KEY, "filter=none");
     server.restart().expect("started");
     assert_eq!(server.connect().ok("select count(*) from t").value(), "300");
+}
+
+#[test]
+fn an_unknown_table_option_is_an_invalid_parameter() {
+    let server = Server::start(&[]);
+    for engine in ["memtx", "vinyl"] {
+        let text = format!("create table t (a int) using {engine} with ({engine}.x = 1)");
+        assert_eq!(server.connect().err(&text), "22023", "{engine}");
+    }
 }
