@@ -61,8 +61,9 @@ faults: export CAIRN_FAULTS ?= 500
 faults: build
 	$(E2E) faults:: --nocapture --test-threads=1
 
+# The test of the checker itself needs a test build, so only `make test` runs it.
 troubles: build
-	CAIRN_ROUNDS=$(ROUNDS) $(E2E) troubled_histories:: --nocapture --test-threads=1
+	CAIRN_ROUNDS=$(ROUNDS) $(E2E) troubled_histories::histories_ --nocapture --test-threads=1
 
 .PHONY: kafka-crash handovers partitions
 handovers: build
