@@ -145,7 +145,8 @@ async fn run_data_statement(
     let is_autocommit_read = is_autocommit
         && is_plain_read(&prepared)
         && !is_remote
-        && !explicit_locks::may_block(&backend.core, backend.database.oid, &prepared);
+        && !explicit_locks::may_block(&backend.core, backend.database.oid, &prepared)
+        && !locks::may_be_moving(&backend.core, backend.database.catalog_spaces.objects, &prepared);
     if in_doubt::has_in_doubt_transactions(backend) && matches!(backend.state, TransactionState::Idle) {
         // Resolve in-doubt transactions first, or they would commit after this transaction's snapshot.
         in_doubt::wait_for_in_doubt_writes(backend, &prepared, backend.statement_deadline()).await?;

@@ -15,12 +15,14 @@ use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::spaces::table_lock_key;
 use cairn_sql_catalog::{Catalog, Oid, edit};
 use cairn_sql_types::{SqlError, SqlState};
-use cairn_txn::{Lock, LockMode, Shard, SpaceId, TableLockMode, TableLockTag, Ticket, Txn, TxnError, Wait};
+use cairn_txn::{Lock, LockMode, Parts, Shard, SpaceId, TableLockMode, TableLockTag, Ticket, Txn, TxnError, Wait};
 
 use crate::backend::Backend;
+use crate::core::Core;
 use crate::core::waits::LockOutcome;
 use crate::execute::locality::{self, rows_moved_error};
 use crate::execute::offload::OffloadedCalls;
+use crate::execute::statements::is_plain_read;
 use crate::failure::{Failure, catalog_error, txn_error};
 use crate::lease::{fence, grantor};
 use crate::plan::prepared::Prepared;
@@ -67,6 +69,16 @@ pub fn would_wait(shard: &Shard, txn: Option<&Txn>, objects: SpaceId, prepared: 
     prepared.table_locks().any(|(table, mode)| table_tag(objects, table).would_wait(shard, txn, mode))
 }
 
+/// Returns whether a distributed transaction that is committing may move one of the statement's tables. A read must
+/// then wait for its table locks before it is routed.
+#[doc(hidden)]
+pub fn may_be_moving(core: &Core, objects: SpaceId, prepared: &Prepared) -> bool {
+    core.has_remote_tiers()
+        && !core.is_reader()
+        && core
+            .with_shard(|shard| would_wait(shard, None, objects, prepared) && Parts::oldest_undecided(shard).is_some())
+}
+
 /// Takes a shared lock on every table that the statement or its foreign keys use, which blocks DDL until the
 /// transaction ends. Rebinds the statement if the catalog has changed. Fails if a table is remote.
 pub async fn lock_local_tables(
@@ -74,7 +86,9 @@ pub async fn lock_local_tables(
     prepared: Rc<Prepared>,
     deadline: Option<Instant>,
 ) -> Result<Rc<Prepared>, Failure> {
-    let was_local = !backend.accesses_remote_tables(&prepared);
+    // A read that has waited without locks may find that its table has moved already.
+    let was_local = !backend.accesses_remote_tables(&prepared)
+        || is_plain_read(&prepared) && !revalidate::is_plan_current(backend, &prepared);
     let prepared = lock_statement_tables(backend, prepared, deadline).await?;
     match locality::reject_remote_tables(backend, &prepared) {
         Err(_) if was_local => Err(rows_moved_error(&prepared).into()),
