@@ -113,15 +113,9 @@ STEPS = {
         "$PEERS",
     ),
     "vinyl": suite(1, "engines --using vinyl --counted-rows 0 --seconds 0 {|--rows 1000 --operations 1000}"),
-    # These need a checkout of ClickBench, another build, or much time and disk space.
+    # These need a checkout of ClickBench, or another build.
     "clickbench": Step(
         4, f"$SUITE clickbench --definition $CLICKBENCH {ANALYTICS} {{|--rows 1000}} --results $OUT", is_default=False
     ),
     "papers": Step(15, f"for name in {PAPERS}; do make paper NAME=$name; done", is_default=False),
-    "tpch-10": Step(
-        60,
-        "$SUITE tpch-data $DATA/tpch-1 --scale {1|0.01} && $SUITE tpch-data $DATA/tpch-10 --scale {10|0.02} && "
-        "$SUITE measure-scales $CAIRN_BIN $DATA {4|1}",
-        is_default=False,
-    ),
 }

@@ -187,12 +187,6 @@ def clickbench(clickbench: Output) -> str:
 
 
 @block
-def tpch_10(tpch_10: Output) -> str:
-    text = "On vinyl, TPC-H takes {} ms at scale factor 1 and {} ms at 10, with a peak memory of {} GiB."
-    return tpch_10.format(r"^all# ms# ms.*\npeak memory.*:# GiB", text)
-
-
-@block
 def isolation(beside: Output, interference: Output) -> str:
     def rate(case: str) -> str:
         tps, p99 = (beside.median(MEMTX, metric, f"pgbench {case}") for metric in ("tps", "p99 us"))
