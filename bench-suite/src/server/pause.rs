@@ -46,12 +46,24 @@ impl Drop for PauseGuard {
 #[cfg(test)]
 mod tests {
     use std::process::Command;
+    use std::time::Duration;
 
     use super::*;
 
     fn state(process: u32) -> char {
         let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).expect("the process is running");
         stat.rsplit_once(") ").and_then(|(_, rest)| rest.chars().next()).expect("a state")
+    }
+
+    /// Waits for a state, because a process handles a signal only when it next runs.
+    fn wait_for_state(process: u32, expected: char) {
+        for _ in 0..2000 {
+            if state(process) == expected {
+                return;
+            }
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        panic!("process {process} has state {} instead of {expected}", state(process));
     }
 
     #[test]
@@ -63,8 +75,12 @@ mod tests {
             std::thread::yield_now();
         }
         let child = process::tree(other)[1];
+        // The shell cannot stop between `vfork` and its child's `exec`.
+        wait_for_state(other, 'S');
         let guard = PauseGuard::new(Some(measured), [measured, other, measured]).expect("kill is installed");
-        assert_eq!([measured, other, child].map(|id| state(id) == 'T'), [false, true, true]);
+        wait_for_state(other, 'T');
+        wait_for_state(child, 'T');
+        assert_ne!(state(measured), 'T');
         drop(guard);
         assert_eq!([other, child].map(|id| state(id) == 'T'), [false, false]);
         for server in &mut servers {
