@@ -15,11 +15,11 @@ pub fn tool(path: &str) -> PathBuf {
     directory().join(path)
 }
 
-/// Returns the program from the tools directory if it is installed there, and otherwise its bare name for a `PATH`
-/// search.
+/// Returns the program from the tools directory or Debian's PostgreSQL 15, and otherwise its bare name for a `PATH`
+/// search. That would find Debian's Perl wrapper, which takes longer to start than most tests' commands take to run.
 pub fn program(name: &str) -> PathBuf {
-    let own = directory().join("bin").join(name);
-    if own.is_file() { own } else { PathBuf::from(name) }
+    let candidates = [directory(), "/usr/lib/postgresql/15".into()].map(|root| root.join("bin").join(name));
+    candidates.into_iter().find(|path| path.is_file()).unwrap_or_else(|| name.into())
 }
 
 /// Returns the Python interpreter that has the drivers installed.
