@@ -22,6 +22,9 @@ type Job = Box<dyn FnOnce(&Runtime) + Send>;
 /// The stack size of a thread, large because planning and evaluation recurse. Only touched pages use memory.
 pub(crate) const STACK_BYTES: usize = 32 << 20;
 
+/// The stack size of a thread that plans. The planner reserves a third: as much as the binder may use for a whole tree.
+const PLANNER_STACK_BYTES: usize = 48 << 20;
+
 /// How long an idle thread waits for a job before it exits. Until then the allocator retains its pages.
 const IDLE: Duration = Duration::from_secs(2);
 
@@ -143,7 +146,7 @@ impl Shared {
                 let _ = std::panic::catch_unwind(AssertUnwindSafe(|| job(&runtime)));
             }
         };
-        start_detached(std::thread::Builder::new().name("analytics".to_owned()).stack_size(STACK_BYTES), work)
+        start_detached(std::thread::Builder::new().name("analytics".to_owned()).stack_size(PLANNER_STACK_BYTES), work)
     }
 
     /// Waits for the next job. Returns `None` if the thread should exit.

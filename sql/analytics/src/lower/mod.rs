@@ -61,7 +61,7 @@ pub(crate) use scope::is_volatile;
 use std::sync::Arc;
 
 use cairn_sql_binder::tree::{Expr as Tree, Query, RelId};
-use cairn_sql_types::{SqlError, TypeId};
+use cairn_sql_types::{SqlError, TypeId, guard};
 use datafusion::common::Column;
 use datafusion::logical_expr::LogicalPlan;
 
@@ -99,6 +99,8 @@ struct Lowered {
 /// The state of lowering one query.
 pub(crate) struct Lowerer {
     run: Arc<Run>,
+    /// The bytes of stack that a nested query must leave, because cloning and walking its tree recurse without checks.
+    reserved_stack: Option<usize>,
     next_column: u32,
     next_rel: u32,
     ctes: Vec<cte::Item>,
@@ -115,6 +117,7 @@ pub(crate) struct Lowerer {
 pub(crate) fn lower(query: &Query, run: &Arc<Run>, tables: MemoryMode) -> Result<(LogicalPlan, Vec<TypeId>), SqlError> {
     let mut lowerer = Lowerer {
         run: run.clone(),
+        reserved_stack: guard::remaining_stack().map(|free| free / 3),
         next_column: 0,
         next_rel: FIRST_OWN_REL,
         ctes: Vec::new(),

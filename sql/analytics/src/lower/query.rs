@@ -20,6 +20,9 @@ impl Lowerer {
     /// Plans a query. The sort order is returned instead of applied, unless LIMIT needs it.
     pub(super) fn query(&mut self, query: &Query, domain: Option<&Domain>) -> Result<Lowered, SqlError> {
         guard::check_stack()?;
+        if guard::remaining_stack() < self.reserved_stack {
+            return Err(guard::too_deep());
+        }
         guard::poll(10_000)?;
         if self.next_column > DEPTH_MAX {
             return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "query is too complex"));
