@@ -177,7 +177,7 @@ doc: tools
 include tests/long.mk bench-suite/bench.mk
 
 # The release build with profile-guided optimization; see docs/decisions.md.
-dist: wasm bench-build $(CARGO_TARGET_DIR)/tpch-0.01/lineitem
+dist: wasm bench-program $(CARGO_TARGET_DIR)/tpch-0.01/lineitem
 	@scripts/install-tools dist
 	@scripts/install-tools bindings
 	@scripts/dist

@@ -57,6 +57,10 @@ bench-tools:
 bench-build: test-tools
 	cargo build --release -p cairn -p cairn-bench-suite --features cairn/redb-engine,cairn/congee-engine
 
+# Builds the suite without the server. Selecting the server's package gives the dependencies the same features.
+bench-program: test-tools
+	cargo build --release -p cairn -p cairn-bench-suite --bin bench-suite
+
 # Criterion benchmarks. `--workspace` selects the same features as the tests, so DataFusion is not compiled again.
 # BENCH selects benchmarks by name. OPTIONS is passed to criterion, for example OPTIONS=--quick.
 MICRO_BENCHES := tree key wal eval bind
@@ -104,7 +108,7 @@ bench-everyday: bench-build
 TPCH_SCALE ?= 1
 TPCH_DATA := $(CARGO_TARGET_DIR)/tpch-$(TPCH_SCALE)
 
-$(CARGO_TARGET_DIR)/tpch-%/lineitem: | bench-build
+$(CARGO_TARGET_DIR)/tpch-%/lineitem: | bench-program
 	$(SUITE) tpch-data $(@D) --scale $*
 
 bench-tpch: bench-build $(TPCH_DATA)/lineitem
@@ -156,7 +160,7 @@ bench-index: bench-peers
 bench-pgbench: bench-build
 	CAIRN_BIN=$(CAIRN) $(SUITE) pgbench $(OPTIONS)
 
-.PHONY: help bench-tools bench-build bench-micro bench-engines bench-engine bench-keyvalue bench-library bench-log
+.PHONY: help bench-tools bench-build bench-program bench-micro bench-engines bench-engine bench-keyvalue bench-library bench-log
 .PHONY: bench-tpcc bench-app bench-everyday bench-tpch bench-baked bench-tpcds bench-clickbench bench-recovery
 .PHONY: workbench experiment paper bench-quick bench-full bench-peers bench-index bench-pgbench
 .PHONY: bench-forum bench-parcels bench-sysbench bench-cold bench-vectors bench-library-build figures
