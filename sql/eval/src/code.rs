@@ -84,7 +84,7 @@ pub enum Code {
     },
     /// The current element of the innermost [`Code::ArrayCast`] or [`Code::Quantified`].
     Element,
-    /// Evaluates `value` once, however often `body` refers to it.
+    /// Evaluates `value` once, however often `body` refers to it. Fails with 54001 if little stack remains.
     Once {
         /// The shared operand.
         value: Box<Code>,

@@ -15,6 +15,10 @@ use crate::hashed::HashedIn;
 /// so the code would otherwise grow exponentially.
 const HASH_NESTING_MAX: usize = 2;
 
+/// The levels of an expression between two checks of the stack. Cached code can run on a thread with a smaller stack
+/// than the one that parsed it, such as the caller of an embedded database. Shallow expressions pay for no check.
+const LEVELS_PER_STACK_CHECK: usize = 128;
+
 /// A construct that cannot be compiled in the given scope, as a noun phrase such as "window functions".
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Unsupported(pub &'static str);
@@ -63,13 +67,15 @@ pub enum SubqueryKind {
 
 /// Compiles an expression, using `scope` to resolve its columns and subqueries.
 pub fn compile(expr: &Expr, scope: &mut dyn Scope) -> Result<Code, Unsupported> {
-    Compiler { scope, hash_nesting: 0 }.expr(expr)
+    Compiler { scope, hash_nesting: 0, depth: 0 }.expr(expr)
 }
 
 struct Compiler<'a> {
     scope: &'a mut dyn Scope,
     /// The number of enclosing hashed tests whose operands are being compiled.
     hash_nesting: usize,
+    /// The number of nodes that are being compiled.
+    depth: usize,
 }
 
 type Compiled = Result<Code, Unsupported>;
@@ -78,13 +84,17 @@ impl Compiler<'_> {
     /// Compiles an expression. Operator chains recurse through this function thousands of levels deep, so the other
     /// node types are handled separately to keep its stack frame small.
     fn expr(&mut self, expr: &Expr) -> Compiled {
-        match expr {
+        self.depth += 1;
+        let needs_check = self.depth.is_multiple_of(LEVELS_PER_STACK_CHECK);
+        let code = match expr {
             Expr::Const(value, _) => Ok(Code::Const(value.clone())),
             Expr::Column(rel, column, ty) => self.scope.column(*rel, *column, ty.id),
             Expr::Call { function, args, .. } => self.call(function, args),
             Expr::Relabel(arg, _) => self.expr(arg),
             other => self.other(other),
-        }
+        };
+        self.depth -= 1;
+        if needs_check { with_stack_check(code) } else { code }
     }
 
     #[inline(never)]
@@ -244,6 +254,13 @@ impl Compiler<'_> {
         let shared = self.scope.is_single_execution().then(Default::default);
         Ok(Code::HashedIn(Box::new(HashedIn { linear, operands, members, kinds, negated, shared })))
     }
+}
+
+/// Wraps code in a [`Code::Once`] that returns its operand.
+#[cold]
+#[inline(never)]
+fn with_stack_check(code: Compiled) -> Compiled {
+    Ok(Code::Once { value: Box::new(code?), body: Box::new(Code::SubColumn(0)) })
 }
 
 /// The arms of an OR that all compare the same operands with constants.

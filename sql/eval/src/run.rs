@@ -161,7 +161,10 @@ impl Code {
                 quantified(tests, *all)
             }
             Code::HashedIn(hashed) => hashed.eval(frame),
-            Code::Once { value, body } => body.eval(&Frame { sub_row: &[value.eval(frame)?], ..*frame }),
+            Code::Once { value, body } => {
+                guard::check_stack()?;
+                body.eval(&Frame { sub_row: &[value.eval(frame)?], ..*frame })
+            }
             Code::SubColumn(column) => frame.sub_row.get(*column).cloned().ok_or_else(|| out_of_scope("operand")),
             _ => Err(SqlError::internal("unexpected expression type")),
         }

@@ -367,3 +367,18 @@ fn missing_inputs_are_errors() {
     let window = compile(&Expr::Window(0, int4()), &mut OneRow { single_execution: false });
     assert_eq!(window.unwrap_err(), Unsupported("window functions"));
 }
+
+#[test]
+fn a_tall_expression_fails_on_a_small_stack_and_has_its_value_on_a_large_one() {
+    fn on_stack<T: Send>(bytes: usize, work: impl FnOnce() -> T + Send) -> T {
+        std::thread::scope(|scope| {
+            std::thread::Builder::new().stack_size(bytes).spawn_scoped(scope, work).unwrap().join().unwrap()
+        })
+    }
+    on_stack(256 << 20, || {
+        let code = reusable(&(0..50_000).fold(column(0), |sum, _| op(sum, "+", int(1))));
+        let run = || Execution::default().eval(&code, &[Datum::Int4(7)]);
+        assert_eq!(run(), ok(Datum::Int4(50_007)));
+        assert_eq!(on_stack(1 << 20, run), Err(SqlState::STATEMENT_TOO_COMPLEX));
+    });
+}
