@@ -258,9 +258,11 @@ def capacity(
 def distribution(reader_cores: Output, distributed: Output, compute: Output, messages: Output, moves: Output) -> str:
     single, each, busiest = distributed.find(r"^total# (\[.*\]): the busiest process uses#")[-1]
     storage, computing = map(json.loads, compute.find(r"storage instances: (\[.*\]); of the compute instance:#")[-1])
-    seconds = moves.numbers(" in# s:")
+    seconds, gains = moves.numbers(" in# s:"), reader_cores.numbers("^# times:")
+    shards, per_transfer, idle = zip(*messages.find("# shards:# messages per transfer,#"))
     items = [
-        reader_cores.format("^median:#", "Without shards, two cores have {} times the point read capacity of one."),
+        f"Without shards, two cores have {median(gains):.2f} times the point read capacity of one "
+        f"({min(gains):.2f} to {max(gains):.2f} in {len(gains)} rounds).",
         f"For TPC-H at scale factor 0.5 on four replica sets, the busiest process uses {busiest} of a single node's "
         f"CPU time, and all five together {sum(json.loads(each)) / float(single):.1f} times.",
         distributed.format(
@@ -268,11 +270,9 @@ def distribution(reader_cores: Output, distributed: Output, compute: Output, mes
         ),
         f"Beside a compute instance, storage has {100 * sum(storage) / (sum(storage) + computing):.0f} % of the CPU "
         "time of a routine with 20,000 loop steps, one read and one write.",
-        messages.format(
-            "# shards:# messages per transfer,#",
-            "On {} simulated shards, a transfer between two takes {} messages and an idle instance sends {} per "
-            "second, apart from Raft, membership and the access rule.",
-        ),
+        f"On {shards[0]} to {shards[-1]} simulated shards, a transfer between two takes at most "
+        f"{max(map(float, per_transfer)):.1f} messages and an idle instance sends {max(map(float, idle)):.1f} per "
+        "second, apart from Raft, membership and the access rule.",
         f"`SET TIER` moves a million rows in {min(seconds):.0f} to {max(seconds):.0f} s. Of 200 transactions per "
         f"second, {sum(moves.numbers(',# failed')):.0f} fail, "
         f"and the longest takes {max(moves.numbers('took#')):.0f} ms.",
