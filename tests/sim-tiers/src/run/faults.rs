@@ -226,6 +226,9 @@ impl Run {
     /// Stalls the coordinator's log during a two-phase commit, and replaces a participant that has prepared. Its
     /// successor must protect the transaction from other clients until the decision arrives.
     fn fail_prepared_participant(&mut self) {
+        if has(&self.world, Workload::Append) && self.world.swarm.cores == 0 && self.rng.percent(40) {
+            return self.fail_between_prepares();
+        }
         let loses_decision = self.rng.percent(25);
         if has(&self.world, Workload::Append) {
             self.spawn_client(|world, who| probes::use_all_tiers(world, who, !loses_decision));
@@ -235,7 +238,7 @@ impl Run {
         if self.sets[0].prepared() <= before {
             return;
         }
-        let round_trip = 4 * self.world.swarm.messages.most + 2 * self.world.swarm.writes.most;
+        let round_trip = self.round_trip();
         let stall = 20 * round_trip + 300 * MILLI;
         self.stall(COORDINATOR, stall);
         self.run_for_commits(round_trip + 20 * MILLI, 5);
@@ -247,14 +250,42 @@ impl Run {
         if loses_decision {
             return self.lose_decision(place, stall);
         }
+        self.replace_leader(place);
+        self.probe(place);
+        self.run_for_commits(stall, 10);
+    }
+
+    /// Replaces a participant that has prepared while the PREPARE for the tier `cold` is still in flight. Readers there
+    /// do not wait yet, so only the restored locks keep a conflicting transaction from committing first.
+    fn fail_between_prepares(&mut self) {
+        let (cold, round_trip) = (self.sets[1].name.clone(), self.round_trip());
+        let delay = 20 * round_trip + 300 * MILLI;
+        let prepared = |run: &Self| (2..run.sets.len()).find(|place| run.sets[*place].prepared() > 0);
+        self.world.trace(format_args!("PREPARE reaches {cold} {} ms late", delay / MILLI));
+        self.world.net.delay_requests(&cold, Some(HoldUp { words: "PREPARE", time: delay }));
+        self.spawn_client(probes::lock_and_append_cold);
+        self.run_at_most(SECOND, |run| prepared(run).is_some());
+        self.run_for(round_trip);
+        self.world.net.delay_requests(&cold, None);
+        let Some(place) = prepared(self) else { return };
+        self.replace_leader(place);
+        self.spawn_client(probes::read_cold_and_append);
+        self.run_for_commits(delay, 10);
+    }
+
+    /// Returns the longest time that a request with a replicated write usually takes.
+    fn round_trip(&self) -> u64 {
+        4 * self.world.swarm.messages.most + 2 * self.world.swarm.writes.most
+    }
+
+    /// Replaces the leader of a replica set without waiting for an election timeout.
+    fn replace_leader(&mut self, place: usize) {
         if let [standalone] = &mut self.sets[place].members[..] {
             standalone.crash(&self.world, &mut self.rng);
             self.start(place);
         } else {
             self.fail_leader(&self.sets[place].name.clone(), LeaderFault::Transfer);
         }
-        self.probe(place);
-        self.run_for_commits(stall, 10);
     }
 
     /// Makes a participant lose the decision that it receives after `delay`. It crashes only after the resolver

@@ -91,6 +91,8 @@ pub const PLACES: [(&str, &str); 4] = [
 
 /// The index in [`PLACES`] of the table on the primary replica set.
 const PRIMARY: usize = 0;
+/// The index of the table in the tier `cold`.
+const COLD: usize = 1;
 /// The index of the sharded table.
 const SHARDED: usize = 2;
 /// The index of the global table.

@@ -4,10 +4,13 @@
 use std::rc::Rc;
 
 use super::append::{LISTS, Request, append, list_of, read, record};
-use super::{PLACES, PRIMARY, SHARDED, Workload, has};
+use super::{COLD, PLACES, PRIMARY, SHARDED, Workload, has};
 use crate::time::MILLI;
 use crate::txn::{CommitStatus, TxnContext};
 use crate::world::World;
+
+/// The id of the lists that the two halves of a write skew use.
+const SKEWED: u8 = 1;
 
 /// Appends to a list on the primary replica set, and locks or appends to one in each other tier, at READ COMMITTED.
 /// After a restart, only the restored lock protects a row that a prepared transaction has locked but not written.
@@ -15,15 +18,45 @@ pub async fn use_all_tiers(world: Rc<World>, who: u64, only_locks: bool) -> Opti
     let (mut client, began) = (world.session().await.ok(), world.time.now());
     let mut txn = TxnContext { world: &world, who, client: &mut client, allowed: "" };
     txn.ask("begin isolation level read committed").await?;
-    let mut done = Vec::new();
     let id = who as u8 % LISTS + 1;
-    for table in PRIMARY..=SHARDED {
-        let (text, request) = if only_locks && table != PRIMARY {
-            let (select, request) = read(table, id);
-            (select + " for share", request)
-        } else {
-            append(&txn, table, id)
-        };
+    let statements = [PRIMARY, COLD, SHARDED]
+        .map(|table| if only_locks && table != PRIMARY { lock(table, id) } else { append(&txn, table, id) });
+    finish(txn, began, statements).await
+}
+
+fn lock(table: usize, id: u8) -> (String, Request) {
+    let (select, request) = read(table, id);
+    (select + " for share", request)
+}
+
+/// Locks a sharded list and appends to one in the tier `cold`, at READ COMMITTED. It forms a write skew with
+/// [`read_cold_and_append`], which only the lock prevents.
+pub async fn lock_and_append_cold(world: Rc<World>, who: u64) -> Option<()> {
+    let (mut client, began) = (world.session().await.ok(), world.time.now());
+    let mut txn = TxnContext { world: &world, who, client: &mut client, allowed: "" };
+    let statements = [lock(SHARDED, SKEWED), append(&txn, COLD, SKEWED)];
+    txn.ask("begin isolation level read committed").await?;
+    finish(txn, began, statements).await
+}
+
+/// Reads a list in the tier `cold` and appends to a sharded one, without waiting long for its lock.
+pub async fn read_cold_and_append(world: Rc<World>, who: u64) -> Option<()> {
+    let (mut client, began) = (world.session().await.ok(), world.time.now());
+    let mut txn = TxnContext { world: &world, who, client: &mut client, allowed: "" };
+    let statements = [read(COLD, SKEWED), append(&txn, SHARDED, SKEWED)];
+    txn.ask("set lock_timeout = 20").await?;
+    txn.ask("begin isolation level serializable").await?;
+    finish(txn, began, statements).await
+}
+
+/// Runs statements in an open transaction, commits it and adds it to the history.
+async fn finish(
+    mut txn: TxnContext<'_>,
+    began: u64,
+    statements: impl IntoIterator<Item = (String, Request)>,
+) -> Option<()> {
+    let mut done = Vec::new();
+    for (text, request) in statements {
         done.push((request, txn.ask(&text).await?));
     }
     let outcome = txn.commit("commit").await?.0;
