@@ -12,6 +12,7 @@ use cairn_sql_parser::{Parameter, Parameterized, ParsedStatement};
 use cairn_sql_short::{ExecContext, Limits, ShortPlan, Stop, plan};
 use cairn_sql_testkit::{Collect, NewKey, NewTable, World};
 use cairn_sql_types::kernel::{EvalContext, Function, Host};
+use cairn_sql_types::user::UserType;
 use cairn_sql_types::{Datum, SqlError, TypeId, io};
 use cairn_txn::{Isolation, Txn};
 
@@ -51,6 +52,9 @@ impl Host for CatalogHost<'_> {
     }
     fn reg_in(&self, ty: TypeId, name: &str) -> Result<u32, SqlError> {
         functions::reg_in(self.catalog, self.facts, ty, name)
+    }
+    fn user_type(&self, ty: TypeId) -> Option<Arc<UserType>> {
+        self.catalog.user_type(ty)
     }
     fn clock(&self) -> i64 {
         0
