@@ -647,7 +647,9 @@ impl Connection {
             self.session.record_serialization_failure();
             self.has_conflicted = true;
         }
-        let cause = self.session.take_move_error().filter(|_| error.state() == SqlState::IN_FAILED_SQL_TRANSACTION);
+        // A failed move also discards the savepoints, so ROLLBACK TO finds none.
+        let hides_cause = [SqlState::IN_FAILED_SQL_TRANSACTION, SqlState::INVALID_SAVEPOINT].contains(&error.state());
+        let cause = self.session.take_move_error().filter(|_| hides_cause);
         let error = cause.as_ref().unwrap_or(error);
         self.session.audit_error(FailedMessage::Other, error);
         let error = self.session.with_type_names_in_error(error);

@@ -261,7 +261,8 @@ impl Session {
     }
 
     /// Fails the block whose move has failed. The client's message is then processed as in any failed block, so that a
-    /// ROLLBACK succeeds. A COMMIT ends the block with `error`, and any other statement reports that instead of 25P02.
+    /// ROLLBACK succeeds. A COMMIT ends the block with `error`, and any other statement reports that instead of 25P02
+    /// or 3B001.
     pub fn defer_move_error(&mut self, error: SqlError) {
         self.statement_failed();
         (self.movement().error, self.movement().destination) = (Some(error), None);

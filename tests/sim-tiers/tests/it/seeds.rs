@@ -39,3 +39,12 @@ fn runs_are_deterministic() {
     assert!(outcomes.iter().any(|outcome| outcome.elections_during_commits > 0));
     assert!(outcomes.iter().any(|outcome| outcome.handovers > 0));
 }
+
+/// In this seed, a session with a savepoint fails to move after a change of the catalog leader. Its ROLLBACK TO must
+/// report 40001, which clients retry, instead of 3B001.
+#[test]
+fn rollback_to_a_savepoint_reports_a_failed_move() {
+    if let Err(failure) = alone(Plan { seed: 100_772, print: false }) {
+        panic!("{failure}");
+    }
+}
