@@ -367,7 +367,10 @@ proptest! {
             }
         }
     }
+}
 
+proptest! {
+    // Logarithms and powers of long numbers are slow, so this runs the default number of cases: `PROPTEST_CASES`.
     #[test]
     fn every_numeric_function_answers(a in numeric(), b in numeric()) {
         // Slow paths and huge scales included; errors are fine, panics and endless loops are not.
