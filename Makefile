@@ -112,9 +112,9 @@ endif
 test-steps-cargo:
 	@$(TIMED) "documentation examples" MAKEFLAGS= MFLAGS= $(FAST) test $(FAST_OPTIONS) --doc --quiet
 	@$(TIMED) drivers MAKEFLAGS= MFLAGS= sh -c '$(TEST_DRIVERS)'
+	@$(TIMED) "released API" MAKEFLAGS= MFLAGS= scripts/released-api
 
 test-steps-other:
-	@$(TIMED) "released API" MAKEFLAGS= MFLAGS= scripts/released-api
 	@$(TIMED) bindings MAKEFLAGS= MFLAGS= sh -c '$(TEST_BINDINGS)'
 	@$(TIMED) console sh -c '$(TEST_CONSOLE) data security'
 
@@ -164,9 +164,10 @@ ruff:
 	@scripts/install-tools api
 	$(TOOLS)/api-python/bin/ruff check --no-cache --select E4,E7,E9,F tests/clients tests/cql tests/drivers tests/kafka
 
+# CI's test build lints each crate that it compiles (scripts/ci-rustc).
 clippy: tools
 ifdef CI
-	RUSTC_WORKSPACE_WRAPPER=$(CURDIR)/scripts/ci-clippy $(FAST) build $(FAST_OPTIONS) --all-targets
+	$(FAST) build $(FAST_OPTIONS) --lib --bins --tests --examples --bench '*'
 else
 	$(FAST) clippy $(FAST_OPTIONS) --all-targets -- -D warnings
 endif
