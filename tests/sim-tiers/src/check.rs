@@ -46,7 +46,7 @@ pub async fn all(world: Rc<World>) -> Result<(), ClientError> {
 
 /// Traces the active sessions of these replica sets and their blockers.
 pub async fn trace_busy_sessions(world: Rc<World>, clusters: Vec<String>) {
-    let busy = "select pid, state, pg_blocking_pids(pid), query from pg_stat_activity where state <> 'idle' and pid <> pg_backend_pid()";
+    let busy = "select pid, state, wait_event, pg_blocking_pids(pid), query from pg_stat_activity where state <> 'idle' and pid <> pg_backend_pid()";
     for cluster in clusters {
         let Ok(mut client) = Client::connect(&world.net, &cluster).await else { continue };
         for session in client.ask(busy).await.unwrap_or_default() {

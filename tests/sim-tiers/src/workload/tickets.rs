@@ -72,8 +72,12 @@ pub(super) async fn check(mut txn: TxnContext<'_>) -> Option<()> {
     let stubs = ids(&mut txn, "stub").await?;
     compare(&txn, &tickets, &stubs);
     let all = &tickets | &tokens;
-    let next = numbers(&txn.ask("select nextval('number')").await?, 0)[0];
-    if let Some(number) = tickets.intersection(&tokens).chain(all.range(next..)).next() {
+    // Each instance has its own range of values, so the next one may precede a ticket. Draw until all are passed.
+    let mut drawn = BTreeSet::new();
+    while drawn.last() <= all.last() {
+        drawn.insert(numbers(&txn.ask("select nextval('number')").await?, 0)[0]);
+    }
+    if let Some(number) = tickets.intersection(&tokens).chain(all.intersection(&drawn)).next() {
         txn.world.violate("tickets", format!("{number} is handed out twice"));
     }
     if let Some(number) = txn.world.ledger.sold.take().iter().find(|number| !all.contains(number)) {
