@@ -27,8 +27,9 @@ struct Former {
 }
 
 impl Deposed {
-    /// Registers a core that led in `term`.
+    /// Registers a core that led in `term`, and terminates its participants.
     pub fn add(&self, core: Rc<Core>, term: u64) {
+        core.terminate_participants();
         self.0.borrow_mut().push(Former { since: core.monotonic_nanos(), core, term });
     }
 

@@ -181,6 +181,12 @@ impl Core {
         self.inner.defer_commit_outcomes()
     }
 
+    /// Terminates the participants on a shard that has stopped leading.
+    #[doc(hidden)]
+    pub fn terminate_participants(&self) {
+        self.inner.terminate_participants()
+    }
+
     /// Reports a commit's outcome after the shard has stopped. If it committed, so did all earlier ones. If not, no
     /// later one did.
     #[inline]

@@ -24,7 +24,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::auth::role_switch::SwitchedRole;
 use crate::backend::{Backend, ConnectInfo};
-use crate::cancel::CancelFlag;
+use crate::cancel::{CancelFlag, Termination};
 use crate::core::Core;
 use crate::core::cluster_sessions::{ClusterSessions, Signal, SignalKind, SignalSender, add_listed_locks};
 use crate::core::database::Database;
@@ -378,6 +378,13 @@ impl SignalTargets {
     /// Returns the session's login role.
     pub(crate) fn user(&self, process: i32) -> Option<Identity> {
         self.all().get(&process).map(|backend| backend.user.clone())
+    }
+
+    /// Terminates a session of this instance with the given reason.
+    pub(crate) fn terminate(&self, process: i32, reason: Termination) {
+        if let Some(target) = self.all().get(&process) {
+            target.cancel.terminate(reason);
+        }
     }
 
     /// Cancels a session's statement, or terminates the session if `terminate` is set. Returns `false` if it does not

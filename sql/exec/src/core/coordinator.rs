@@ -9,6 +9,7 @@ use std::time::Duration;
 use cairn_base::LogIndex;
 use cairn_txn::{CommitLog, CommitLogError, NoApplier, Persisted, Shard, ShardConfig};
 
+use crate::cancel::Termination;
 use crate::core::Core;
 use crate::core::reader::FastPathState;
 use crate::core::standby::LoadedMetadata;
@@ -175,6 +176,15 @@ impl Core {
     /// Returns whether this coordinator's thread has a shard that this instance does not lead.
     pub(super) fn follows_own_shard(&self) -> bool {
         self.coordinator.as_ref().is_some_and(|state| state.own_shard.is_some()) && self.own_shard().is_none()
+    }
+
+    /// Terminates the participants on a shard that has stopped leading. Those that its own coordinator calls have no
+    /// connection, so nothing else would end their waits.
+    #[doc(hidden)]
+    pub fn terminate_participants(&self) {
+        for session in self.sessions.local.borrow().values().filter(|session| session.participant.get()) {
+            self.backends.terminate(session.process, Termination::LeaderChange);
+        }
     }
 
     /// Waits until `shard`, a result of [`Self::own_shard`], has its Raft lease. Returns `false` if it no longer leads.

@@ -48,3 +48,12 @@ fn rollback_to_a_savepoint_reports_a_failed_move() {
         panic!("{failure}");
     }
 }
+
+/// In this seed, a coordinator's statement waits on its own shard for an in-doubt transaction, and the shard then steps
+/// down. The statement must fail, or its table lock would block DDL for ever.
+#[test]
+fn a_statement_on_a_deposed_own_shard_ends() {
+    if let Err(failure) = alone(Plan { seed: 202_033, print: false }) {
+        panic!("{failure}");
+    }
+}
