@@ -255,7 +255,7 @@ fn run(number: u32, options: &Options, host: &Host, listener: Option<&TcpListene
                 failed = accept(listener, clients) => failed,
             }
         };
-        if run_in(Some(host), options.clone(), frontend)? == Stop::Requested {
+        if run_in(Some(host), options.clone(), Box::new(|clients| Box::pin(frontend(clients))))? == Stop::Requested {
             return Ok(());
         }
     }

@@ -45,18 +45,14 @@ pub fn run<F>(options: Options, frontend: impl FnOnce(Clients) -> F + 'static) -
 where
     F: Future<Output = Result<(), BoxError>> + 'static,
 {
-    run_in(None, options, frontend)
+    run_in(None, options, Box::new(|clients| Box::pin(frontend(clients))))
 }
 
+/// A type-erased front end, so that the node's code is compiled only in this crate.
+pub(crate) type Frontend = Box<dyn FnOnce(Clients) -> Pin<Box<dyn Future<Output = Result<(), BoxError>>>>>;
+
 /// Like [`run`], for a node that may be a shard of another.
-pub(crate) fn run_in<F>(
-    host: Option<&Host>,
-    mut options: Options,
-    frontend: impl FnOnce(Clients) -> F + 'static,
-) -> Result<Stop, Error>
-where
-    F: Future<Output = Result<(), BoxError>> + 'static,
-{
+pub(crate) fn run_in(host: Option<&Host>, mut options: Options, frontend: Frontend) -> Result<Stop, Error> {
     // A follower would otherwise find a bad certificate only when it is elected.
     reception::tls_acceptor(&options.config)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -121,18 +117,15 @@ where
 }
 
 /// Performs steps 2 to 5. Stores the instance in `opened`, so that the caller can close it after any failure.
-async fn serve<F>(
+async fn serve(
     host: Option<&Host>,
     options: &Options,
     location: &mut Location,
     resources: &Resources,
     opened: &mut Option<Rc<Instance>>,
     admin: Option<UnixListener>,
-    frontend: impl FnOnce(Clients) -> F + 'static,
-) -> Result<Stop, Error>
-where
-    F: Future<Output = Result<(), BoxError>> + 'static,
-{
+    frontend: Frontend,
+) -> Result<Stop, Error> {
     let engines = Engines::new(options);
     let planned = Planned::of(&options.config, location)?;
     let address = options.client_address.map(|address| address.to_string()).unwrap_or_default();

@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -177,27 +178,39 @@ impl Agent {
         request: HttpRequest,
         is_member: bool,
     ) -> Result<Option<HttpResponse>> {
-        let serves = |((version, name), service): &(&ServiceId, &Service)| {
-            service.is_ready() && version.name == plugin && service.deployment.route(request.path()) == Some(name)
-        };
-        let local = self.services.borrow().iter().find(serves).map(|(id, _)| id.clone());
-        let reply = match local {
-            Some(service) => self.invoke(Invocation::of(service, Event::Http(request))).await?,
-            None => {
-                let link = match self.open_link().await {
-                    Err(_) if !is_member => return Ok(None),
-                    Err(_) if self.link.borrow().is_none() => {
-                        return Err(error(
-                            b"57P03",
-                            "the cluster has no plugins, or its leader has not reached this instance",
-                        ));
-                    }
-                    link => link?,
-                };
-                link.call(Message::Http(plugin.to_owned(), request)).await?
-            }
-        };
-        Ok(if let Reply::Http(response) = reply { Some(response) } else { None })
+        self.serve_http_future(plugin, request, is_member).await
+    }
+
+    #[inline(never)]
+    fn serve_http_future<'a>(
+        &'a self,
+        plugin: &'a str,
+        request: HttpRequest,
+        is_member: bool,
+    ) -> Pin<Box<dyn Future<Output = Result<Option<HttpResponse>>> + 'a>> {
+        Box::pin(async move {
+            let serves = |((version, name), service): &(&ServiceId, &Service)| {
+                service.is_ready() && version.name == plugin && service.deployment.route(request.path()) == Some(name)
+            };
+            let local = self.services.borrow().iter().find(serves).map(|(id, _)| id.clone());
+            let reply = match local {
+                Some(service) => self.invoke(Invocation::of(service, Event::Http(request))).await?,
+                None => {
+                    let link = match self.open_link().await {
+                        Err(_) if !is_member => return Ok(None),
+                        Err(_) if self.link.borrow().is_none() => {
+                            return Err(error(
+                                b"57P03",
+                                "the cluster has no plugins, or its leader has not reached this instance",
+                            ));
+                        }
+                        link => link?,
+                    };
+                    link.call(Message::Http(plugin.to_owned(), request)).await?
+                }
+            };
+            Ok(if let Reply::Http(response) = reply { Some(response) } else { None })
+        })
     }
 
     /// Stops the services, and closes the link so that their transactions end.

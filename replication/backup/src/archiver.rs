@@ -5,6 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
 use std::path::PathBuf;
+use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -82,25 +83,31 @@ pub(crate) async fn until_restorable(shared: &Shared) {
 }
 
 /// Archives all replica sets, including those that are added later. Returns only with an error that is not retried.
-pub(crate) async fn follow_all(options: Rc<ArchiveOptions>, shared: Rc<Shared>) -> Result<Infallible, Error> {
-    let credentials = Credentials::read(&options.config)?;
-    shared.primary.borrow_mut().push(options.peer.clone());
-    let archiver = |cluster: &str| Archiver::new(&options, &credentials, &shared, cluster);
-    let mut tasks = JoinSet::new();
-    tasks.spawn_local(archiver("")?.run());
-    tasks.spawn_local(receive_points(options.clone(), credentials.clone(), shared.clone()));
-    let mut followed = BTreeSet::new();
-    loop {
-        let others: Vec<String> = shared.others.borrow().keys().cloned().collect();
-        for cluster in others.into_iter().filter(|cluster| !followed.contains(cluster)).collect::<Vec<_>>() {
-            tasks.spawn_local(archiver(&cluster)?.run());
-            followed.insert(cluster);
+#[inline(never)]
+pub(crate) fn follow_all(
+    options: Rc<ArchiveOptions>,
+    shared: Rc<Shared>,
+) -> Pin<Box<dyn Future<Output = Result<Infallible, Error>> + 'static>> {
+    Box::pin(async move {
+        let credentials = Credentials::read(&options.config)?;
+        shared.primary.borrow_mut().push(options.peer.clone());
+        let archiver = |cluster: &str| Archiver::new(&options, &credentials, &shared, cluster);
+        let mut tasks = JoinSet::new();
+        tasks.spawn_local(archiver("")?.run());
+        tasks.spawn_local(receive_points(options.clone(), credentials.clone(), shared.clone()));
+        let mut followed = BTreeSet::new();
+        loop {
+            let others: Vec<String> = shared.others.borrow().keys().cloned().collect();
+            for cluster in others.into_iter().filter(|cluster| !followed.contains(cluster)).collect::<Vec<_>>() {
+                tasks.spawn_local(archiver(&cluster)?.run());
+                followed.insert(cluster);
+            }
+            if let Ok(Some(ended)) = timeout(POLL_INTERVAL, tasks.join_next()).await {
+                let gone = ended??;
+                followed.remove(&gone);
+            }
         }
-        if let Ok(Some(ended)) = timeout(POLL_INTERVAL, tasks.join_next()).await {
-            let gone = ended??;
-            followed.remove(&gone);
-        }
-    }
+    })
 }
 
 /// Receives backup points, and reconnects after failures.

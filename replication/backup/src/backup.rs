@@ -4,6 +4,7 @@
 //! that contains a backup point, and restores it into `DIR` and `DIR/tiers/hot-1`, and so on.
 
 use std::path::Path;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,6 +37,18 @@ pub fn backup_until(
     peer: &str,
     into: &Path,
     canceled: impl Future<Output = ()>,
+) -> Result<String, Error> {
+    write_backup(config, storage, peer, into, pin!(canceled))
+}
+
+/// Not generic, so that only this crate compiles it.
+#[inline(never)]
+fn write_backup(
+    config: &Config,
+    storage: Rc<dyn LocalStorage>,
+    peer: &str,
+    into: &Path,
+    canceled: Pin<&mut dyn Future<Output = ()>>,
 ) -> Result<String, Error> {
     let staging = Staging::new(into)?;
     std::fs::create_dir_all(staging.path()).map_err(|error| cannot_write(into, error))?;

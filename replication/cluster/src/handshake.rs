@@ -10,6 +10,7 @@
 //! Proofs are HMAC-SHA-256 of the nonces, keyed with the cluster secret. Without a secret they are empty, and an
 //! instance without TLS listens only on loopback addresses. The messages are JSON, so their serde names never change.
 
+use std::pin::Pin;
 use std::time::Duration;
 
 use cairn_base::seam::{Clock, SystemClock};
@@ -354,97 +355,107 @@ fn is_disconnect(error: &std::io::Error) -> bool {
     matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionReset | UnexpectedEof)
 }
 
+type Dialing<'a> = Pin<Box<dyn Future<Output = Result<(TcpTransport, Answer), HandshakeError>> + Send + 'a>>;
+
 /// Connects to an instance, authenticates, sends `request` and returns the connection with the answer.
-pub(crate) async fn dial(
-    address: &str,
-    credentials: &Credentials,
-    (cluster, from): (Option<&str>, u64),
+#[inline(never)]
+pub(crate) fn dial<'a>(
+    address: &'a str,
+    credentials: &'a Credentials,
+    (cluster, from): (Option<&'a str>, u64),
     request: Request,
-) -> Result<(TcpTransport, Answer), HandshakeError> {
-    let (address, arbiter_of) = crate::hosted_arbiter::split_address(address);
-    let lost = |reason: std::io::Error| {
-        HandshakeError::Lost(match reason.kind() {
-            std::io::ErrorKind::ConnectionRefused => not_listening(address),
-            _ if is_disconnect(&reason) => format!("the instance at {address} closed the connection"),
-            _ => format!("{address}: {reason}"),
-        })
-    };
-    let invalid = || {
-        HandshakeError::Lost(format!(
-            "invalid handshake from {address}: it requires TLS, or is not a Cairn instance of this version"
-        ))
-    };
-    let silent = || {
-        HandshakeError::Lost(format!(
-            "handshake with {address} timed out: it hangs, requires TLS, or is not a Cairn instance"
-        ))
-    };
-    let (host, hosted) = split_address(address);
-    let connected = timeout(HANDSHAKE_TIMEOUT, TcpStream::connect(host)).await;
-    let tcp = connected.map_err(|_| lost(std::io::ErrorKind::TimedOut.into()))?.map_err(lost)?;
-    tune(&tcp).map_err(lost)?;
-    let mut stream = match &credentials.tls {
-        None => TcpTransport::Open(tcp),
-        Some(tls) => {
-            let encrypted = timeout(HANDSHAKE_TIMEOUT, tls.connect(tcp, host)).await.map_err(|_| silent())?;
-            encrypted.map_err(|error| HandshakeError::Lost(format!("TLS handshake with {address} failed: {error}")))?
+) -> Dialing<'a> {
+    Box::pin(async move {
+        let (address, arbiter_of) = crate::hosted_arbiter::split_address(address);
+        let lost = |reason: std::io::Error| {
+            HandshakeError::Lost(match reason.kind() {
+                std::io::ErrorKind::ConnectionRefused => not_listening(address),
+                _ if is_disconnect(&reason) => format!("the instance at {address} closed the connection"),
+                _ => format!("{address}: {reason}"),
+            })
+        };
+        let invalid = || {
+            HandshakeError::Lost(format!(
+                "invalid handshake from {address}: it requires TLS, or is not a Cairn instance of this version"
+            ))
+        };
+        let silent = || {
+            HandshakeError::Lost(format!(
+                "handshake with {address} timed out: it hangs, requires TLS, or is not a Cairn instance"
+            ))
+        };
+        let (host, hosted) = split_address(address);
+        let connected = timeout(HANDSHAKE_TIMEOUT, TcpStream::connect(host)).await;
+        let tcp = connected.map_err(|_| lost(std::io::ErrorKind::TimedOut.into()))?.map_err(lost)?;
+        tune(&tcp).map_err(lost)?;
+        let mut stream = match &credentials.tls {
+            None => TcpTransport::Open(tcp),
+            Some(tls) => {
+                let encrypted = timeout(HANDSHAKE_TIMEOUT, tls.connect(tcp, host)).await.map_err(|_| silent())?;
+                encrypted
+                    .map_err(|error| HandshakeError::Lost(format!("TLS handshake with {address} failed: {error}")))?
+            }
+        };
+        let began = Instant::now();
+        let received = timeout(HANDSHAKE_TIMEOUT, frames::read_up_to(&mut stream, HANDSHAKE_BYTES_MAX))
+            .await
+            .map_err(|_| silent())?;
+        let (kind, challenge) = received.map_err(|error| match is_disconnect(&error) {
+            // An instance that requires TLS waits for the client's first message before it closes the connection.
+            true if began.elapsed() > HANDSHAKE_TIMEOUT / 2 => silent(),
+            true => lost(error),
+            false => invalid(),
+        })?;
+        if kind != Kind::Challenge as u8 {
+            return Err(invalid());
         }
-    };
-    let began = Instant::now();
-    let received =
-        timeout(HANDSHAKE_TIMEOUT, frames::read_up_to(&mut stream, HANDSHAKE_BYTES_MAX)).await.map_err(|_| silent())?;
-    let (kind, challenge) = received.map_err(|error| match is_disconnect(&error) {
-        // An instance that requires TLS waits for the client's first message before it closes the connection.
-        true if began.elapsed() > HANDSHAKE_TIMEOUT / 2 => silent(),
-        true => lost(error),
-        false => invalid(),
-    })?;
-    if kind != Kind::Challenge as u8 {
-        return Err(invalid());
-    }
-    let nonce = random();
-    let proof = credentials.secret.prove("connects", &[challenge.as_ref(), nonce.as_bytes()]);
-    let cluster = cluster.map(str::to_owned);
-    let clock = SystemClock::new().wall_micros();
-    let hello = Hello {
-        protocol: if hosted.is_some() { HOSTED_PROTOCOL } else { PROTOCOL },
-        hosted: hosted.map(str::to_owned),
-        cluster,
-        from,
-        address: credentials.address.clone(),
-        access: matches!(request, Request::Messages(_) | Request::Client | Request::AdminClient | Request::Gateway(_))
+        let nonce = random();
+        let proof = credentials.secret.prove("connects", &[challenge.as_ref(), nonce.as_bytes()]);
+        let cluster = cluster.map(str::to_owned);
+        let clock = SystemClock::new().wall_micros();
+        let hello = Hello {
+            protocol: if hosted.is_some() { HOSTED_PROTOCOL } else { PROTOCOL },
+            hosted: hosted.map(str::to_owned),
+            cluster,
+            from,
+            address: credentials.address.clone(),
+            access: matches!(
+                request,
+                Request::Messages(_) | Request::Client | Request::AdminClient | Request::Gateway(_)
+            )
             .then(|| credentials.access.clone()),
-        client: credentials.client,
-        reads_client: true,
-        coordinates: true,
-        reads_key_format_2: true,
-        key_format: Some(cairn_sql_session::KEY_FORMAT),
-        enforces_constraints: true,
-        reads_placement_format_2: true,
-        reads_copy_records: true,
-        hosts_shards: true,
-        reads_history: true,
-        arbiter_of: arbiter_of.map(str::to_owned),
-        service: credentials.service.clone(),
-        request,
-        clock,
-        nonce: nonce.clone(),
-        proof,
-    };
-    let hello = serde_json::to_vec(&hello).map_err(|error| HandshakeError::Lost(error.to_string()))?;
-    frames::write(&mut stream, Kind::Hello, &hello).await.map_err(lost)?;
-    // There is no time limit, because some requests take long.
-    let (_, reply) = frames::read_up_to(&mut stream, HANDSHAKE_BYTES_MAX).await.map_err(lost)?;
-    let Reply { answer, proof } = serde_json::from_slice(&reply).map_err(|_| invalid())?;
-    match answer {
-        Answer::Refused(reason) => return Err(HandshakeError::Refused(reason)),
-        Answer::Later(reason) => return Err(HandshakeError::Lost(format!("{address} refuses: {reason}"))),
-        _ => {}
-    }
-    if proof != credentials.secret.prove("listens", &[nonce.as_bytes()]) {
-        return Err(HandshakeError::Refused(format!("the instance at {address} has a different cluster secret")));
-    }
-    Ok((stream, answer))
+            client: credentials.client,
+            reads_client: true,
+            coordinates: true,
+            reads_key_format_2: true,
+            key_format: Some(cairn_sql_session::KEY_FORMAT),
+            enforces_constraints: true,
+            reads_placement_format_2: true,
+            reads_copy_records: true,
+            hosts_shards: true,
+            reads_history: true,
+            arbiter_of: arbiter_of.map(str::to_owned),
+            service: credentials.service.clone(),
+            request,
+            clock,
+            nonce: nonce.clone(),
+            proof,
+        };
+        let hello = serde_json::to_vec(&hello).map_err(|error| HandshakeError::Lost(error.to_string()))?;
+        frames::write(&mut stream, Kind::Hello, &hello).await.map_err(lost)?;
+        // There is no time limit, because some requests take long.
+        let (_, reply) = frames::read_up_to(&mut stream, HANDSHAKE_BYTES_MAX).await.map_err(lost)?;
+        let Reply { answer, proof } = serde_json::from_slice(&reply).map_err(|_| invalid())?;
+        match answer {
+            Answer::Refused(reason) => return Err(HandshakeError::Refused(reason)),
+            Answer::Later(reason) => return Err(HandshakeError::Lost(format!("{address} refuses: {reason}"))),
+            _ => {}
+        }
+        if proof != credentials.secret.prove("listens", &[nonce.as_bytes()]) {
+            return Err(HandshakeError::Refused(format!("the instance at {address} has a different cluster secret")));
+        }
+        Ok((stream, answer))
+    })
 }
 
 /// An authenticated incoming connection whose request has not been answered yet.

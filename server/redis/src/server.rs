@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Instant;
 
@@ -135,16 +136,23 @@ impl Server {
 
     /// Delivers messages, removes expired keys and enforces the memory limit, until the future is dropped.
     pub async fn run(self: Rc<Self>) {
-        let _announced = self
-            .cluster
-            .listener
-            .get()
-            .map(|(address, name)| Announced::new(&self, Scope::Listener, &format!("{address} {name}")));
-        tokio::join!(
-            repeat("receive Redis messages", async || notifications::listen(&self).await),
-            repeat("remove expired Redis keys", async || maintenance::run(&self).await),
-            repeat("map Redis hash slots", async || cluster::maintain(&self).await),
-        );
+        self.run_future().await
+    }
+
+    #[inline(never)]
+    fn run_future(self: Rc<Self>) -> Pin<Box<dyn Future<Output = ()> + 'static>> {
+        Box::pin(async move {
+            let _announced = self
+                .cluster
+                .listener
+                .get()
+                .map(|(address, name)| Announced::new(&self, Scope::Listener, &format!("{address} {name}")));
+            tokio::join!(
+                repeat("receive Redis messages", async || notifications::listen(&self).await),
+                repeat("remove expired Redis keys", async || maintenance::run(&self).await),
+                repeat("map Redis hash slots", async || cluster::maintain(&self).await),
+            );
+        })
     }
 
     /// Serves a client until its connection ends.

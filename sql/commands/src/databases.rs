@@ -19,6 +19,7 @@ use cairn_sql_exec::core::{Core, EngineEntry};
 use cairn_sql_exec::execute::statements::ResultOptions;
 use cairn_sql_exec::failure::{Failure, catalog_error};
 use cairn_sql_exec::functions::side_effects::EXIT_POLL_INTERVAL;
+use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::settings::{assign, system, table};
 use cairn_sql_exec::time_travel;
 use cairn_sql_exec::transaction::{control, locks};
@@ -76,78 +77,91 @@ pub async fn run_database_command(
     deadline: Option<Instant>,
     client: &mut impl Client,
 ) -> Result<&'static str, Failure> {
-    let tag = match command {
-        DatabaseCommand::Create { .. } => "CREATE DATABASE",
-        DatabaseCommand::Drop { .. } => "DROP DATABASE",
-        _ => "ALTER DATABASE",
-    };
-    if tag != "ALTER DATABASE" {
-        control::check_outside_block(backend, tag, result_options)?;
-    }
-    wait_until_database_unused(backend, command, deadline).await?;
-    backend.ensure_transaction(None)?;
-    backend.begin_statement()?;
-    backend.check_writable(tag)?;
-    lock_objects(backend, deadline, &|backend| {
-        shared_locks::of_database_command(command, &|name| resolve_database(backend, name).ok(), &|name| {
-            backend.resolve_role(name).ok()
+    run_database_command_future(backend, command, result_options, deadline, &mut ClientRef::new(client)).await
+}
+
+#[inline(never)]
+fn run_database_command_future<'a>(
+    backend: &'a mut Backend,
+    command: &'a DatabaseCommand,
+    result_options: ResultOptions<'a>,
+    deadline: Option<Instant>,
+    client: &'a mut ClientRef<'_>,
+) -> BoxFuture<'a, Result<&'static str, Failure>> {
+    Box::pin(async move {
+        let tag = match command {
+            DatabaseCommand::Create { .. } => "CREATE DATABASE",
+            DatabaseCommand::Drop { .. } => "DROP DATABASE",
+            _ => "ALTER DATABASE",
+        };
+        if tag != "ALTER DATABASE" {
+            control::check_outside_block(backend, tag, result_options)?;
+        }
+        wait_until_database_unused(backend, command, deadline).await?;
+        backend.ensure_transaction(None)?;
+        backend.begin_statement()?;
+        backend.check_writable(tag)?;
+        lock_objects(backend, deadline, &|backend| {
+            shared_locks::of_database_command(command, &|name| resolve_database(backend, name).ok(), &|name| {
+                backend.resolve_role(name).ok()
+            })
         })
-    })
-    .await?;
-    authorize_database(backend, command)?;
-    match command {
-        DatabaseCommand::Create { name, template, owner, options } => {
-            let owner = owner.as_ref().map(|owner| backend.resolve_role(owner)).transpose()?;
-            create_database(backend, name, template.as_deref(), owner, options, deadline).await?;
-        }
-        DatabaseCommand::Drop { name, if_exists, .. } => {
-            if find_database_oid(&backend.shared_catalog(), name).is_none()
-                && !backend.core.is_first_database(&backend.shared_catalog(), name)
-                && *if_exists
-            {
-                let notice = format!("database \"{name}\" does not exist, skipping");
-                let notice = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, notice);
-                client.notice(Severity::Notice, &notice);
-            } else {
+        .await?;
+        authorize_database(backend, command)?;
+        match command {
+            DatabaseCommand::Create { name, template, owner, options } => {
+                let owner = owner.as_ref().map(|owner| backend.resolve_role(owner)).transpose()?;
+                create_database(backend, name, template.as_deref(), owner, options, deadline).await?;
+            }
+            DatabaseCommand::Drop { name, if_exists, .. } => {
+                if find_database_oid(&backend.shared_catalog(), name).is_none()
+                    && !backend.core.is_first_database(&backend.shared_catalog(), name)
+                    && *if_exists
+                {
+                    let notice = format!("database \"{name}\" does not exist, skipping");
+                    let notice = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, notice);
+                    client.notice(Severity::Notice, &notice);
+                } else {
+                    let oid = resolve_database(backend, name)?;
+                    drop_database(backend, name, deadline).await?;
+                    backend.remote.schedule_remote_database_drop(backend, oid, ClientRef::new(client)).await?;
+                }
+            }
+            DatabaseCommand::Rename { name, to } => {
                 let oid = resolve_database(backend, name)?;
-                drop_database(backend, name, deadline).await?;
-                backend.remote.schedule_remote_database_drop(backend, oid, ClientRef::new(client)).await?;
+                check_new_database_name(&backend.core, &backend.shared_catalog(), to)?;
+                if oid == backend.database.oid {
+                    return Err(SqlError::unsupported_message("current database cannot be renamed").into());
+                }
+                check_no_other_sessions(backend, "database", name, oid, deadline).await?;
+                let remote_name = backend.core.remote_database_name(oid);
+                let rename = |database: &mut cairn_sql_catalog::shared::Database| {
+                    (database.name, database.known_as) = (to.clone(), Some(remote_name.clone()));
+                };
+                alter_database(backend, oid, deadline, rename).await?;
+            }
+            DatabaseCommand::Owner { name, owner } => {
+                if find_database_oid(&backend.shared_catalog(), name).is_none()
+                    && !backend.core.is_first_database(&backend.shared_catalog(), name)
+                    && *name != backend.activity.database_name
+                {
+                    return Err(no_database(name).into());
+                }
+                let owner = backend.resolve_role(owner)?;
+                let oid = resolve_database(backend, name)?;
+                alter_database(backend, oid, deadline, |database| database.owner = Some(owner.0)).await?;
+            }
+            DatabaseCommand::Alter { name, options } => {
+                let oid = resolve_database(backend, name)?;
+                if options.closed == Some(true) && oid == backend.database.oid {
+                    let message = "cannot disallow connections for current database";
+                    return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message).into());
+                }
+                alter_database(backend, oid, deadline, |database| apply_database_options(database, options)).await?;
             }
         }
-        DatabaseCommand::Rename { name, to } => {
-            let oid = resolve_database(backend, name)?;
-            check_new_database_name(&backend.core, &backend.shared_catalog(), to)?;
-            if oid == backend.database.oid {
-                return Err(SqlError::unsupported_message("current database cannot be renamed").into());
-            }
-            check_no_other_sessions(backend, "database", name, oid, deadline).await?;
-            let remote_name = backend.core.remote_database_name(oid);
-            let rename = |database: &mut cairn_sql_catalog::shared::Database| {
-                (database.name, database.known_as) = (to.clone(), Some(remote_name.clone()));
-            };
-            alter_database(backend, oid, deadline, rename).await?;
-        }
-        DatabaseCommand::Owner { name, owner } => {
-            if find_database_oid(&backend.shared_catalog(), name).is_none()
-                && !backend.core.is_first_database(&backend.shared_catalog(), name)
-                && *name != backend.activity.database_name
-            {
-                return Err(no_database(name).into());
-            }
-            let owner = backend.resolve_role(owner)?;
-            let oid = resolve_database(backend, name)?;
-            alter_database(backend, oid, deadline, |database| database.owner = Some(owner.0)).await?;
-        }
-        DatabaseCommand::Alter { name, options } => {
-            let oid = resolve_database(backend, name)?;
-            if options.closed == Some(true) && oid == backend.database.oid {
-                let message = "cannot disallow connections for current database";
-                return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message).into());
-            }
-            alter_database(backend, oid, deadline, |database| apply_database_options(database, options)).await?;
-        }
-    }
-    Ok(tag)
+        Ok(tag)
+    })
 }
 
 /// Waits, before taking any lock, until no other session uses the database that the command needs exclusively.
@@ -374,38 +388,51 @@ pub async fn alter_stored_defaults(
     change: &DefaultsChange,
     deadline: Option<Instant>,
 ) -> Result<&'static str, Failure> {
-    let tag = if role.is_some() { "ALTER ROLE" } else { "ALTER DATABASE" };
-    backend.ensure_transaction(None)?;
-    backend.begin_statement()?;
-    backend.check_writable(tag)?;
-    lock_objects(backend, deadline, &|backend| {
-        let database = database.and_then(|name| resolve_database(backend, name).ok());
-        let role = role.and_then(|name| backend.resolve_role(name).ok());
-        shared_locks::of_defaults(database.unwrap_or(Oid(0)), role.unwrap_or(Oid(0)))
-    })
-    .await?;
-    authorize_defaults(backend, database, role, change)?;
-    let database = database.map_or(Ok(Oid(0)), |name| resolve_database(backend, name))?;
-    let role = match role {
-        Some("") | None => Oid(0),
-        Some(role) => backend.resolve_role(role)?,
-    };
-    let mut values = backend.shared_catalog().defaults_of(database, role).to_vec();
-    match change {
-        DefaultsChange::ResetAll if backend.session_identity().identity.superuser => values.clear(),
-        DefaultsChange::ResetAll => values.retain(|(name, _)| !may_store_default(name)),
-        DefaultsChange::Set(name, None) => values.retain(|(stored, _)| !stored.eq_ignore_ascii_case(name)),
-        DefaultsChange::Set(name, Some(words)) => {
-            let value = assign::join_set_values(name, words)?;
-            // Check that the value is valid as a session default.
-            let value = backend.settings.canonical_value(name, Some(&value))?;
-            backend.settings.clone().set_default(name, &value)?;
-            let name = table::definition(name).map_or(name.as_str(), |definition| definition.name);
-            put_default(&mut values, name, value);
+    alter_stored_defaults_future(backend, database, role, change, deadline).await
+}
+
+#[inline(never)]
+fn alter_stored_defaults_future<'a>(
+    backend: &'a mut Backend,
+    database: Option<&'a str>,
+    role: Option<&'a str>,
+    change: &'a DefaultsChange,
+    deadline: Option<Instant>,
+) -> BoxFuture<'a, Result<&'static str, Failure>> {
+    Box::pin(async move {
+        let tag = if role.is_some() { "ALTER ROLE" } else { "ALTER DATABASE" };
+        backend.ensure_transaction(None)?;
+        backend.begin_statement()?;
+        backend.check_writable(tag)?;
+        lock_objects(backend, deadline, &|backend| {
+            let database = database.and_then(|name| resolve_database(backend, name).ok());
+            let role = role.and_then(|name| backend.resolve_role(name).ok());
+            shared_locks::of_defaults(database.unwrap_or(Oid(0)), role.unwrap_or(Oid(0)))
+        })
+        .await?;
+        authorize_defaults(backend, database, role, change)?;
+        let database = database.map_or(Ok(Oid(0)), |name| resolve_database(backend, name))?;
+        let role = match role {
+            Some("") | None => Oid(0),
+            Some(role) => backend.resolve_role(role)?,
+        };
+        let mut values = backend.shared_catalog().defaults_of(database, role).to_vec();
+        match change {
+            DefaultsChange::ResetAll if backend.session_identity().identity.superuser => values.clear(),
+            DefaultsChange::ResetAll => values.retain(|(name, _)| !may_store_default(name)),
+            DefaultsChange::Set(name, None) => values.retain(|(stored, _)| !stored.eq_ignore_ascii_case(name)),
+            DefaultsChange::Set(name, Some(words)) => {
+                let value = assign::join_set_values(name, words)?;
+                // Check that the value is valid as a session default.
+                let value = backend.settings.canonical_value(name, Some(&value))?;
+                backend.settings.clone().set_default(name, &value)?;
+                let name = table::definition(name).map_or(name.as_str(), |definition| definition.name);
+                put_default(&mut values, name, value);
+            }
         }
-    }
-    store_defaults(backend, Defaults { database: database.0, role: role.0, settings: values }, deadline).await?;
-    Ok(tag)
+        store_defaults(backend, Defaults { database: database.0, role: role.0, settings: values }, deadline).await?;
+        Ok(tag)
+    })
 }
 
 /// Executes ALTER SYSTEM. As in PostgreSQL, it also runs if transactions are read-only by default.
@@ -416,33 +443,46 @@ pub async fn alter_system(
     deadline: Option<Instant>,
     client: &mut impl Client,
 ) -> Result<&'static str, Failure> {
-    const TAG: &str = "ALTER SYSTEM";
-    check_maintenance_command(backend, TAG, options)?;
-    backend.ensure_transaction(Some(Access::ReadWrite))?;
-    backend.begin_statement()?;
-    lock_objects(backend, deadline, &|_| shared_locks::of_defaults(Oid(0), SYSTEM_DEFAULTS)).await?;
-    authorize_superuser(backend, TAG)?;
-    let mut settings = backend.shared_catalog().system_settings().to_vec();
-    match change {
-        DefaultsChange::ResetAll => settings.clear(),
-        DefaultsChange::Set(name, None) => {
-            let name = system::find_system_parameter(name)?.name;
-            settings.retain(|(stored, _)| stored != name);
-        }
-        DefaultsChange::Set(name, Some(words)) => {
-            let name = system::find_system_parameter(name)?.name;
-            let value = assign::join_set_values(name, words)?;
-            let (value, notice) = system::check_system_value(backend, name, &value)?;
-            if let Some(notice) = notice {
-                client.notice(Severity::Notice, &notice);
+    alter_system_future(backend, change, options, deadline, &mut ClientRef::new(client)).await
+}
+
+#[inline(never)]
+fn alter_system_future<'a>(
+    backend: &'a mut Backend,
+    change: &'a DefaultsChange,
+    options: ResultOptions<'a>,
+    deadline: Option<Instant>,
+    client: &'a mut ClientRef<'_>,
+) -> BoxFuture<'a, Result<&'static str, Failure>> {
+    Box::pin(async move {
+        const TAG: &str = "ALTER SYSTEM";
+        check_maintenance_command(backend, TAG, options)?;
+        backend.ensure_transaction(Some(Access::ReadWrite))?;
+        backend.begin_statement()?;
+        lock_objects(backend, deadline, &|_| shared_locks::of_defaults(Oid(0), SYSTEM_DEFAULTS)).await?;
+        authorize_superuser(backend, TAG)?;
+        let mut settings = backend.shared_catalog().system_settings().to_vec();
+        match change {
+            DefaultsChange::ResetAll => settings.clear(),
+            DefaultsChange::Set(name, None) => {
+                let name = system::find_system_parameter(name)?.name;
+                settings.retain(|(stored, _)| stored != name);
             }
-            put_default(&mut settings, name, value);
+            DefaultsChange::Set(name, Some(words)) => {
+                let name = system::find_system_parameter(name)?.name;
+                let value = assign::join_set_values(name, words)?;
+                let (value, notice) = system::check_system_value(backend, name, &value)?;
+                if let Some(notice) = notice {
+                    client.notice(Severity::Notice, &notice);
+                }
+                put_default(&mut settings, name, value);
+            }
         }
-    }
-    let history = time_travel::settings::changes(backend, &settings)?;
-    store_defaults(backend, Defaults { database: 0, role: SYSTEM_DEFAULTS.0, settings }, deadline).await?;
-    time_travel::settings::commit_changes(backend, &history, client).await?;
-    Ok(TAG)
+        let history = time_travel::settings::changes(backend, &settings)?;
+        store_defaults(backend, Defaults { database: 0, role: SYSTEM_DEFAULTS.0, settings }, deadline).await?;
+        time_travel::settings::commit_changes(backend, &history, client).await?;
+        Ok(TAG)
+    })
 }
 
 /// Checks that a command on the whole server runs on the leader and outside a transaction block.

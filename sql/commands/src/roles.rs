@@ -15,6 +15,7 @@ use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Severity};
 use cairn_sql_exec::client_ref::ClientRef;
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_parser::plpgsql::{Block, Step};
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId, io, password};
@@ -63,69 +64,81 @@ pub async fn run_role_command(
     deadline: Option<Instant>,
     client: &mut impl Client,
 ) -> Result<&'static str, Failure> {
-    let tag = match command {
-        RoleCommand::Create { .. } => "CREATE ROLE",
-        RoleCommand::Drop { .. } => "DROP ROLE",
-        RoleCommand::Grant { revoke: false, .. } => "GRANT ROLE",
-        RoleCommand::Grant { revoke: true, .. } => "REVOKE ROLE",
-        RoleCommand::DropOwned { .. } => "DROP OWNED",
-        RoleCommand::Reassign { .. } => "REASSIGN OWNED",
-        _ => "ALTER ROLE",
-    };
-    backend.ensure_transaction(None)?;
-    backend.begin_statement()?;
-    backend.check_writable(tag)?;
-    lock_objects(backend, deadline, &|backend| {
-        shared_locks::of_role_command(command, &backend.shared_catalog(), backend.database.oid, &|name| {
-            backend.resolve_role(name).ok()
+    run_role_command_future(backend, command, deadline, &mut ClientRef::new(client)).await
+}
+
+#[inline(never)]
+fn run_role_command_future<'a>(
+    backend: &'a mut Backend,
+    command: &'a RoleCommand,
+    deadline: Option<Instant>,
+    client: &'a mut ClientRef<'_>,
+) -> BoxFuture<'a, Result<&'static str, Failure>> {
+    Box::pin(async move {
+        let tag = match command {
+            RoleCommand::Create { .. } => "CREATE ROLE",
+            RoleCommand::Drop { .. } => "DROP ROLE",
+            RoleCommand::Grant { revoke: false, .. } => "GRANT ROLE",
+            RoleCommand::Grant { revoke: true, .. } => "REVOKE ROLE",
+            RoleCommand::DropOwned { .. } => "DROP OWNED",
+            RoleCommand::Reassign { .. } => "REASSIGN OWNED",
+            _ => "ALTER ROLE",
+        };
+        backend.ensure_transaction(None)?;
+        backend.begin_statement()?;
+        backend.check_writable(tag)?;
+        lock_objects(backend, deadline, &|backend| {
+            shared_locks::of_role_command(command, &backend.shared_catalog(), backend.database.oid, &|name| {
+                backend.resolve_role(name).ok()
+            })
         })
+        .await?;
+        if backend.in_block() {
+            backend.remote.open_distributed_snapshot(backend, deadline).await?;
+        }
+        authorize_role(backend, command)?;
+        match command {
+            RoleCommand::Create { name, options } => create_role(backend, name, options, deadline).await?,
+            RoleCommand::Alter { name, options } => alter_role(backend, name, options, deadline).await?,
+            RoleCommand::Rename { name, to } => rename_role(backend, name, to, deadline, client).await?,
+            RoleCommand::Drop { names, if_exists } => drop_roles(backend, names, *if_exists, deadline, client).await?,
+            RoleCommand::Grant { revoke, roles, members, admin, by } => {
+                let grantor = match by {
+                    Some(by) => backend.resolve_role(by)?,
+                    None => backend.session_identity().identity.role,
+                };
+                for role in roles {
+                    change_members(backend, role, members, *revoke, *admin, grantor, deadline, client).await?;
+                }
+            }
+            RoleCommand::Members { group, members, revoke } => {
+                let grantor = backend.session_identity().identity.role;
+                change_members(backend, group, members, *revoke, false, grantor, deadline, client).await?;
+            }
+            RoleCommand::Reassign { roles, to } => {
+                let (roles, to) = (resolve_owner_roles(backend, roles)?, backend.resolve_role(to)?);
+                for role in &roles {
+                    Box::pin(large_objects::of_role(backend, *role, RoleAction::Reassign(to), deadline)).await?;
+                }
+                let change = |ddl: &mut DdlContext<'_>| ddl.reassign(&roles, to);
+                apply::change_catalog(backend, deadline, client, false, &[change]).await?;
+            }
+            RoleCommand::DropOwned { roles, cascade } => {
+                let roles = resolve_owner_roles(backend, roles)?;
+                for role in &roles {
+                    Box::pin(large_objects::of_role(backend, *role, RoleAction::Drop, deadline)).await?;
+                }
+                let steps = drop_owned_steps(&backend.catalog(), &roles, *cascade);
+                if !steps.is_empty() {
+                    let block = Block { steps, tag: Some("DROP OWNED"), ..Block::default() };
+                    backend.dispatcher.run_do_block(backend, &block, ClientRef::new(client)).await?;
+                }
+                let change = |ddl: &mut DdlContext<'_>| ddl.revoke_all(&roles);
+                apply::change_catalog(backend, deadline, client, false, &[change]).await?;
+            }
+        }
+        Ok(tag)
     })
-    .await?;
-    if backend.in_block() {
-        backend.remote.open_distributed_snapshot(backend, deadline).await?;
-    }
-    authorize_role(backend, command)?;
-    match command {
-        RoleCommand::Create { name, options } => create_role(backend, name, options, deadline).await?,
-        RoleCommand::Alter { name, options } => alter_role(backend, name, options, deadline).await?,
-        RoleCommand::Rename { name, to } => rename_role(backend, name, to, deadline, client).await?,
-        RoleCommand::Drop { names, if_exists } => drop_roles(backend, names, *if_exists, deadline, client).await?,
-        RoleCommand::Grant { revoke, roles, members, admin, by } => {
-            let grantor = match by {
-                Some(by) => backend.resolve_role(by)?,
-                None => backend.session_identity().identity.role,
-            };
-            for role in roles {
-                change_members(backend, role, members, *revoke, *admin, grantor, deadline, client).await?;
-            }
-        }
-        RoleCommand::Members { group, members, revoke } => {
-            let grantor = backend.session_identity().identity.role;
-            change_members(backend, group, members, *revoke, false, grantor, deadline, client).await?;
-        }
-        RoleCommand::Reassign { roles, to } => {
-            let (roles, to) = (resolve_owner_roles(backend, roles)?, backend.resolve_role(to)?);
-            for role in &roles {
-                Box::pin(large_objects::of_role(backend, *role, RoleAction::Reassign(to), deadline)).await?;
-            }
-            let change = |ddl: &mut DdlContext<'_>| ddl.reassign(&roles, to);
-            apply::change_catalog(backend, deadline, client, false, &[change]).await?;
-        }
-        RoleCommand::DropOwned { roles, cascade } => {
-            let roles = resolve_owner_roles(backend, roles)?;
-            for role in &roles {
-                Box::pin(large_objects::of_role(backend, *role, RoleAction::Drop, deadline)).await?;
-            }
-            let steps = drop_owned_steps(&backend.catalog(), &roles, *cascade);
-            if !steps.is_empty() {
-                let block = Block { steps, tag: Some("DROP OWNED"), ..Block::default() };
-                backend.dispatcher.run_do_block(backend, &block, ClientRef::new(client)).await?;
-            }
-            let change = |ddl: &mut DdlContext<'_>| ddl.revoke_all(&roles);
-            apply::change_catalog(backend, deadline, client, false, &[change]).await?;
-        }
-    }
-    Ok(tag)
 }
 
 /// Resolves the roles of DROP OWNED and REASSIGN OWNED.

@@ -12,12 +12,14 @@ use cairn_sql_binder::tree::{Query, Statement};
 use cairn_sql_catalog::cumulative::CallFlag;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::Client;
+use cairn_sql_exec::client_ref::ClientRef;
 use cairn_sql_exec::command_name::command_name;
 use cairn_sql_exec::core::activity;
 use cairn_sql_exec::execute::statements::{Completed, ResultOptions, is_plain_read};
 use cairn_sql_exec::execute::suspended::{self, PendingRows};
 use cairn_sql_exec::execute::{locality, modify, remote_routines, remote_views, select, stages};
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_router::merge::MergePlan;
 use cairn_sql_router::placement::StatementLocation;
@@ -28,6 +30,7 @@ use crate::constraints::cross_shard;
 use crate::dml::{by_coordinator, global_tables, insert, interleaved};
 use crate::participant::connection::ExecutionMode;
 use crate::participant::session_context;
+use crate::platform::needs_shards;
 use crate::query::local_route::local_route;
 use crate::query::results::{self, RemoteResult};
 use crate::query::{compiled, counters, gather, partial, routing, sizes};
@@ -56,12 +59,26 @@ pub async fn run_distributed(
     deadline: Option<Instant>,
     client: &mut impl Client,
 ) -> Result<Result<Completed, Rc<Prepared>>, Failure> {
-    remote_views::number_statement(backend, &prepared);
-    remote_routines::count_accesses(backend, &prepared);
-    match compiled::run_compiled(backend, &prepared, params, options, deadline, client).await? {
-        Some(completed) => Ok(Ok(completed)),
-        None => Box::pin(run_uncompiled(backend, prepared, params, options, deadline, client)).await,
-    }
+    run_distributed_future(backend, prepared, params, options, deadline, &mut ClientRef::new(client)).await
+}
+
+#[inline(never)]
+fn run_distributed_future<'a>(
+    backend: &'a mut Backend,
+    prepared: Rc<Prepared>,
+    params: &'a [Datum],
+    options: ResultOptions<'a>,
+    deadline: Option<Instant>,
+    client: &'a mut ClientRef<'_>,
+) -> BoxFuture<'a, Result<Result<Completed, Rc<Prepared>>, Failure>> {
+    needs_shards(async move {
+        remote_views::number_statement(backend, &prepared);
+        remote_routines::count_accesses(backend, &prepared);
+        match compiled::run_compiled(backend, &prepared, params, options, deadline, client).await? {
+            Some(completed) => Ok(Ok(completed)),
+            None => Box::pin(run_uncompiled(backend, prepared, params, options, deadline, client)).await,
+        }
+    })
 }
 
 /// Returns whether a statement may call `cairn_locate` or `cairn_shard_map`.

@@ -16,11 +16,13 @@ use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_exec::auth::role_switch::RoleSwitch;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, NullClient};
+use cairn_sql_exec::client_ref::ClientRef;
 use cairn_sql_exec::execute::statements::{self, Completed, ResultOptions};
 use cairn_sql_exec::execute::{sinks, stages};
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::functions::side_effects;
 use cairn_sql_exec::functions::transition_tables::TransitionTables;
+use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate;
 use cairn_sql_exec::settings::{SettingsMark, assign};
@@ -213,19 +215,32 @@ pub async fn run_call_statement(
     options: ResultOptions<'_>,
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
-    let may_commit = !backend.in_block() && !options.is_one_of_several();
-    backend.ensure_transaction(None)?;
-    let prepared = revalidate::rebind_if_stale(backend, prepared).await?;
-    let result = execute_call(backend, &prepared, params, may_commit).await;
-    statements::send_deferred_notices(backend, client);
-    let result = result?;
-    if let Some(columns) = prepared.columns() {
-        let Datum::Record(row) = result else {
-            return Err(SqlError::internal("procedure returned null record").into());
-        };
-        sinks::send_utility_rows(backend, columns, &[row.to_vec()], options, client)?;
-    }
-    Ok(Completed::tag("CALL"))
+    run_call_statement_future(backend, prepared, params, options, &mut ClientRef::new(client)).await
+}
+
+#[inline(never)]
+fn run_call_statement_future<'a>(
+    backend: &'a mut Backend,
+    prepared: Rc<Prepared>,
+    params: &'a [Datum],
+    options: ResultOptions<'a>,
+    client: &'a mut ClientRef<'_>,
+) -> BoxFuture<'a, Result<Completed, Failure>> {
+    Box::pin(async move {
+        let may_commit = !backend.in_block() && !options.is_one_of_several();
+        backend.ensure_transaction(None)?;
+        let prepared = revalidate::rebind_if_stale(backend, prepared).await?;
+        let result = execute_call(backend, &prepared, params, may_commit).await;
+        statements::send_deferred_notices(backend, client);
+        let result = result?;
+        if let Some(columns) = prepared.columns() {
+            let Datum::Record(row) = result else {
+                return Err(SqlError::internal("procedure returned null record").into());
+            };
+            sinks::send_utility_rows(backend, columns, &[row.to_vec()], options, client)?;
+        }
+        Ok(Completed::tag("CALL"))
+    })
 }
 
 /// Evaluates the arguments of a prepared CALL and calls the procedure. Returns the record of its output parameters.

@@ -9,9 +9,11 @@ use cairn_sql_catalog::routine::Routine;
 use cairn_sql_eval::routine::{Assignment, Machine, Request};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::Client;
+use cairn_sql_exec::client_ref::ClientRef;
 use cairn_sql_exec::execute::offload;
 use cairn_sql_exec::execute::statements::Completed;
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::quota;
 use cairn_sql_exec::transaction::{control, in_doubt, savepoint};
 use cairn_sql_parser::plpgsql::{Block, Direction};
@@ -62,18 +64,30 @@ pub async fn run_do_block(
     may_commit: bool,
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
-    backend.ensure_transaction(None)?;
-    let deadline = backend.statement_deadline();
-    let signature = Signature::inline(if block.tag.is_some() { "" } else { "inline_code_block" });
-    let body = Body::new(backend, block, signature, false, deadline).await?;
-    let mut frame = Frame::default();
-    let implicit = control::enter_implicit_block(backend);
-    let mut driver = Driver::new(backend, &body, &[], deadline, &mut frame);
-    driver.may_commit = may_commit && implicit;
-    let done = driver.run(backend).await;
-    control::leave_implicit_block(backend, implicit);
-    frame.flush_messages(client);
-    done.map(|()| Completed::tag(block.tag.unwrap_or("DO")))
+    run_do_block_future(backend, block, may_commit, &mut ClientRef::new(client)).await
+}
+
+#[inline(never)]
+fn run_do_block_future<'a>(
+    backend: &'a mut Backend,
+    block: &'a Block,
+    may_commit: bool,
+    client: &'a mut ClientRef<'_>,
+) -> BoxFuture<'a, Result<Completed, Failure>> {
+    Box::pin(async move {
+        backend.ensure_transaction(None)?;
+        let deadline = backend.statement_deadline();
+        let signature = Signature::inline(if block.tag.is_some() { "" } else { "inline_code_block" });
+        let body = Body::new(backend, block, signature, false, deadline).await?;
+        let mut frame = Frame::default();
+        let implicit = control::enter_implicit_block(backend);
+        let mut driver = Driver::new(backend, &body, &[], deadline, &mut frame);
+        driver.may_commit = may_commit && implicit;
+        let done = driver.run(backend).await;
+        control::leave_implicit_block(backend, implicit);
+        frame.flush_messages(client);
+        done.map(|()| Completed::tag(block.tag.unwrap_or("DO")))
+    })
 }
 
 /// Calls a PL/pgSQL function or procedure whose polymorphic types are resolved, with one value per input parameter.
@@ -330,7 +344,7 @@ impl<'a> Driver<'a> {
             (false, ..) => return refuse("invalid transaction termination"),
             (true, 1.., true) => return refuse("cannot commit while a subtransaction is active"),
             (true, 1.., false) => return refuse("cannot roll back while a subtransaction is active"),
-            (true, 0, true) => control::commit_block(backend, chain, &mut *self.frame).await?,
+            (true, 0, true) => control::commit_block_boxed(backend, chain, ClientRef::new(&mut *self.frame)).await?,
             (true, 0, false) => control::rollback_block(backend, chain, &mut *self.frame)?,
         };
         if !commit {

@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::NullClient;
+use cairn_sql_exec::client_ref::ClientRef;
 use cairn_sql_exec::plan::pool_bind::prepare_async;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::transaction::control;
@@ -62,7 +63,7 @@ pub async fn begin(backend: &mut Backend) -> Result<(), SqlError> {
 /// Commits the transaction if its work has succeeded, and aborts it otherwise.
 pub async fn finish<T>(backend: &mut Backend, work: Result<T, SqlError>) -> Result<T, SqlError> {
     match work {
-        Ok(value) => Box::pin(control::commit_transaction(backend, &mut NullClient)).await.map(|()| value),
+        Ok(value) => control::commit_transaction_boxed(backend, ClientRef::new(&mut NullClient)).await.map(|()| value),
         Err(error) => {
             let error = backend.with_type_names_in_error(&error).into_owned();
             backend.statement_failed();

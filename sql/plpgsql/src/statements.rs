@@ -144,7 +144,7 @@ impl Driver<'_> {
             }
             let prepared = match types.is_empty() {
                 _ if statement.text().len() > INLINE_TEXT_BYTES_MAX => {
-                    Box::pin(pool_bind::prepare_on_pool(backend, statement.text(), &types)).await
+                    pool_bind::prepare_on_pool(backend, statement.text(), &types).await
                 }
                 true => pool_bind::bind_simple_async(backend, statement).await,
                 false => pool_bind::prepare_async(backend, statement.text(), &types).await,

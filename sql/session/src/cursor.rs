@@ -16,8 +16,6 @@ use cairn_sql_binder::tree::{Body, Distinct, FromItem, OutputColumn, Query, Stat
 use cairn_sql_binder::utility::{FetchDirection, Utility};
 use cairn_sql_catalog::Oid;
 use cairn_sql_commands::changes::{self, TableChanges};
-use cairn_sql_distributed::platform::if_sharded;
-use cairn_sql_distributed::transaction::snapshot;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Format, Formats};
 use cairn_sql_exec::client_ref::ClientRef;
@@ -156,7 +154,7 @@ pub(crate) async fn declare_cursor(
     // Use the query as rebound after locking, because the catalog may have changed during the wait.
     let prepared = locks::lock_statement_tables(backend, prepared.clone(), deadline).await?;
     lock_before_distributed_snapshot(backend, &prepared, params, deadline).await?;
-    if_sharded(snapshot::begin_distributed_read(backend, &prepared, false, deadline)).await?;
+    backend.remote.begin_distributed_read(backend, &prepared, false, deadline).await?;
     Box::pin(cairn_sql_exec::transaction::timestamps::await_parts_on_tables(backend, &prepared, None, deadline))
         .await?;
     let DeclareArgs { name, query, rows_of, hold, scroll, binary } = declare_args(&prepared);

@@ -7,7 +7,6 @@ use cairn_sql_binder::tree::Statement;
 use cairn_sql_commands::authorize::authorize;
 use cairn_sql_commands::ddl;
 use cairn_sql_distributed::execute;
-use cairn_sql_distributed::platform::needs_shards;
 use cairn_sql_distributed::schema::propagate;
 use cairn_sql_distributed::transaction::{follower_reads, move_cursors, snapshot};
 use cairn_sql_exec::audit::record_statement;
@@ -156,7 +155,7 @@ async fn run_data_statement(
     let deadline = backend.statement_deadline();
     if empty_write::is_blocked(backend, &prepared)
         && !prepared.statement().map_or(Ok(false), |own| current_of::check_current_row(backend, own))?
-        && let Some(completed) = Box::pin(empty_write::try_complete(backend, &prepared, params, deadline)).await?
+        && let Some(completed) = empty_write::try_complete(backend, &prepared, params, deadline).await?
     {
         options.describe_to(&prepared, client);
         return Ok(completed);
@@ -201,21 +200,21 @@ async fn run_data_statement(
             backend.interruptible(deadline, cairn_publisher::collect_changes(&backend.core)).await??;
         }
         if backend.core.is_read_only {
-            needs_shards(follower_reads::begin_statement(backend, &prepared, options.alone, deadline)).await?;
+            follower_reads::begin_statement(backend, &prepared, options.alone, deadline).await?;
             prepared = revalidate::rebind_if_stale(backend, prepared).await?;
         } else if !(is_autocommit && execute::runs_on_one_shard(backend, &prepared, params)) {
             if !is_autocommit_read {
                 lock_before_distributed_snapshot(backend, &prepared, params, deadline).await?;
             }
             if move_cursors::uses_moving_table(&backend.catalog(), &prepared) {
-                Box::pin(snapshot::lock_cursors_first(backend, &prepared, params, deadline)).await?;
+                snapshot::lock_cursors_first(backend, &prepared, params, deadline).await?;
             }
-            needs_shards(snapshot::begin_distributed_read(backend, &prepared, options.alone, deadline)).await?;
+            backend.remote.begin_distributed_read(backend, &prepared, options.alone, deadline).await?;
         }
         if !matches!(prepared.statement(), Some(Statement::Ddl(_))) {
             propagate::prepare_write_capture(backend, &prepared);
         }
-        match needs_shards(execute::run_distributed(backend, prepared, params, options, deadline, client)).await? {
+        match execute::run_distributed(backend, prepared, params, options, deadline, client).await? {
             Ok(completed) => {
                 current_of::check_row_found(needs_row, &completed)?;
                 backend.end_statement(deadline, client).await?;

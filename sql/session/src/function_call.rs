@@ -1,8 +1,6 @@
 //! The FunctionCall protocol, which calls one function by OID. libpq and pgjdbc use it for large objects.
 
 use cairn_sql_commands::{internal, large_object};
-use cairn_sql_distributed::platform::if_sharded;
-use cairn_sql_distributed::transaction::snapshot;
 use cairn_sql_exec::audit::is_audited;
 use cairn_sql_exec::client::{Client, Format, Formats};
 use cairn_sql_exec::failure::Failure;
@@ -50,7 +48,7 @@ impl Session {
         backend.begin_statement()?;
         let deadline = backend.statement_deadline();
         if backend.in_block() {
-            if_sharded(snapshot::open_distributed_snapshot(backend, deadline)).await?;
+            backend.remote.open_distributed_snapshot(backend, deadline).await?;
         }
         let result = if found.strict && params.iter().any(Datum::is_null) {
             Datum::Null

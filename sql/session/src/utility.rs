@@ -14,10 +14,12 @@ use cairn_sql_distributed::query::sizes::analyze_remote_tables;
 use cairn_sql_distributed::transaction::coordinator::{self, ALL_ROWS_SETTING};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Severity};
+use cairn_sql_exec::client_ref::ClientRef;
 use cairn_sql_exec::core::activity::SessionActivity;
 use cairn_sql_exec::execute::sinks;
 use cairn_sql_exec::execute::statements::{self, Completed, ResultOptions};
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::{pool_bind, prepare, revalidate, statistics};
 use cairn_sql_exec::settings::assign::{self, join_set_values};
@@ -39,6 +41,7 @@ use crate::portal::{self, NamedStatement, check_param_domain};
 use crate::state::{NamedObjects, SessionStateExt};
 use crate::{audit, backup, cursor, dispatch, engine_trace, replan};
 
+/// Runs a utility statement. Only those that begin or end a block are compiled for each type of client.
 pub(crate) async fn run_utility(
     backend: &mut Backend,
     prepared: Rc<Prepared>,
@@ -49,26 +52,10 @@ pub(crate) async fn run_utility(
     let Some(Bound::Utility(utility)) = prepared.statement() else {
         return Err(SqlError::internal("not a utility statement").into());
     };
-    if needs_block(utility) && options.is_one_of_several() && !backend.in_block() {
-        backend.ensure_transaction(None)?;
-        let implicit = control::enter_implicit_block(backend);
-        let done = Box::pin(run_utility(backend, prepared, params, options, client)).await;
-        control::leave_implicit_block(backend, implicit);
-        return done;
-    }
-    if matches!(**utility, Utility::Database(_) | Utility::Role(_))
-        && let Some(host) = backend.core.services.subscriptions()
-    {
-        host.check_dependents(backend, utility).await?;
-    }
-    let deadline = backend.statement_deadline();
     let tag = match &**utility {
         Utility::Begin { modes, start } => {
             control::begin_block(backend, modes, client)?;
             if *start { "START TRANSACTION" } else { "BEGIN" }
-        }
-        Utility::TimeTravel(command) => {
-            return Box::pin(run_time_travel(backend, command, &prepared, params, options, client)).await;
         }
         Utility::Commit { chain } => {
             let is_failed = backend.is_failed();
@@ -86,16 +73,61 @@ pub(crate) async fn run_utility(
             savepoints::wait_for_rollbacks(&mut backend.remote_state).await;
             tag
         }
+        _ => return run_other_utility(backend, &prepared, utility, params, options, &mut ClientRef::new(client)).await,
+    };
+    Ok(Completed::tag(tag))
+}
+
+#[inline(never)]
+fn run_other_utility<'a>(
+    backend: &'a mut Backend,
+    prepared: &'a Rc<Prepared>,
+    utility: &'a Utility,
+    params: &'a [Datum],
+    options: ResultOptions<'a>,
+    client: &'a mut ClientRef<'_>,
+) -> BoxFuture<'a, Result<Completed, Failure>> {
+    Box::pin(dispatch_utility(backend, prepared, utility, params, options, client))
+}
+
+async fn dispatch_utility(
+    backend: &mut Backend,
+    prepared: &Rc<Prepared>,
+    utility: &Utility,
+    params: &[Datum],
+    options: ResultOptions<'_>,
+    client: &mut ClientRef<'_>,
+) -> Result<Completed, Failure> {
+    if needs_block(utility) && options.is_one_of_several() && !backend.in_block() {
+        backend.ensure_transaction(None)?;
+        let implicit = control::enter_implicit_block(backend);
+        let done = run_other_utility(backend, prepared, utility, params, options, client).await;
+        control::leave_implicit_block(backend, implicit);
+        return done;
+    }
+    if matches!(utility, Utility::Database(_) | Utility::Role(_))
+        && let Some(host) = backend.core.services.subscriptions()
+    {
+        host.check_dependents(backend, utility).await?;
+    }
+    let deadline = backend.statement_deadline();
+    let tag = match utility {
+        Utility::TimeTravel(command) => {
+            return run_time_travel(backend, command, prepared, params, options, client).await;
+        }
+        Utility::Begin { .. } | Utility::Commit { .. } | Utility::Rollback { .. } => {
+            return Err(SqlError::internal("`run_utility` begins and ends blocks").into());
+        }
         Utility::Do(block) => {
             let may_commit = !options.is_one_of_several() && backend.call_depth() == 0;
             let outer = std::mem::replace(&mut backend.audit.is_in_procedure, true);
-            let done = Box::pin(interpreter::run_do_block(backend, block, may_commit, client)).await;
+            let done = interpreter::run_do_block(backend, block, may_commit, client).await;
             backend.audit.is_in_procedure = outer;
             return done;
         }
         Utility::Call(_) => {
             let outer = std::mem::replace(&mut backend.audit.is_in_procedure, true);
-            let done = Box::pin(call::run_call_statement(backend, prepared, params, options, client)).await;
+            let done = call::run_call_statement(backend, prepared.clone(), params, options, client).await;
             backend.audit.is_in_procedure = outer;
             return done;
         }
@@ -115,7 +147,7 @@ pub(crate) async fn run_utility(
         }
         Utility::RollbackTo(name) => {
             savepoint::rollback_to_savepoint(backend, name, client)?;
-            savepoints::roll_back_participants(backend).await?;
+            backend.remote.roll_back_participants(backend).await?;
             "ROLLBACK"
         }
         Utility::Release(name) => {
@@ -165,9 +197,9 @@ pub(crate) async fn run_utility(
             reset_all_parameters(backend, client)?;
             "RESET"
         }
-        Utility::Show(name) => return run_show(backend, name.as_deref(), &prepared, options, client),
+        Utility::Show(name) => return run_show(backend, name.as_deref(), prepared, options, client),
         Utility::Prepare { name, types, text, offset } => {
-            let prepared = prepare_named(backend, name, types, text, source_text(&backend.activity, &prepared));
+            let prepared = prepare_named(backend, name, types, text, source_text(&backend.activity, prepared));
             Box::pin(prepared).await.map_err(|error| shift_position(error, *offset))?;
             "PREPARE"
         }
@@ -179,7 +211,7 @@ pub(crate) async fn run_utility(
         }
         Utility::Deallocate(name) => return run_deallocate(backend.session_state.get_mut(), name.as_deref()),
         Utility::Discard(what) => return run_discard(backend, *what, options, deadline, client).await,
-        Utility::Copy(_) => return copy::run_copy(backend, &prepared, params, deadline, client).await,
+        Utility::Copy(_) => return copy::run_copy(backend, prepared, params, deadline, client).await,
         Utility::Explain { statement, .. }
             if let Bound::Utility(inner) = &**statement
                 && let Utility::Execute { name, args, positions } = &**inner =>
@@ -192,11 +224,11 @@ pub(crate) async fn run_utility(
             return explain::run_explain(backend, &explained, &values, options, deadline, client).await;
         }
         Utility::Explain { .. } => {
-            return explain::run_explain(backend, &prepared, params, options, deadline, client).await;
+            return explain::run_explain(backend, prepared, params, options, deadline, client).await;
         }
         Utility::Vacuum { vacuum, tables } => return run_vacuum(backend, tables, *vacuum, options, deadline).await,
         Utility::CheckTable { table, repair } => {
-            return Box::pin(crate::check::run_check_table(backend, &prepared, *table, *repair, options, client)).await;
+            return Box::pin(crate::check::run_check_table(backend, prepared, *table, *repair, options, client)).await;
         }
         Utility::Checkpoint => {
             let checkpoint = backend.core.services.checkpoint();
@@ -209,7 +241,7 @@ pub(crate) async fn run_utility(
             "LOCK TABLE"
         }
         Utility::Declare { .. } => {
-            cursor::declare_cursor(backend, &prepared, params, deadline).await?;
+            cursor::declare_cursor(backend, prepared, params, deadline).await?;
             // A query with side effects has run by now.
             if statements::needs_end_statement(backend) {
                 Box::pin(backend.end_statement(deadline, client)).await?;
@@ -234,7 +266,7 @@ pub(crate) async fn run_utility(
         }
         Utility::AlterSystem(change) => {
             audit::warn_without_log(&backend.audit, change, client);
-            Box::pin(databases::alter_system(backend, change, options, deadline, client)).await?
+            databases::alter_system(backend, change, options, deadline, client).await?
         }
         Utility::Plugin(command) => {
             // One query may contain several of these, as long as no other statement has begun a transaction.
@@ -255,10 +287,10 @@ pub(crate) async fn run_utility(
             command.tag()
         }
         Utility::Trace(command) => {
-            return Box::pin(engine_trace::run(backend, &prepared, command.clone(), options, client)).await;
+            return Box::pin(engine_trace::run(backend, prepared, command.clone(), options, client)).await;
         }
         Utility::Backup(directory) => {
-            return Box::pin(backup::run_backup(backend, &prepared, directory.clone(), options, client)).await;
+            return Box::pin(backup::run_backup(backend, prepared, directory.clone(), options, client)).await;
         }
         Utility::Listen(_) if backend.core.is_read_only => {
             return Err(backend.core.read_only_error("execute LISTEN", SqlState::READ_ONLY_SQL_TRANSACTION).into());
@@ -279,7 +311,7 @@ pub(crate) async fn run_utility(
             "NOTIFY"
         }
     };
-    if matches!(**utility, Utility::Role(_) | Utility::SetDefaults { .. }) {
+    if matches!(utility, Utility::Role(_) | Utility::SetDefaults { .. }) {
         capture::capture_role_statement(backend, utility, &prepared.text, options.alone, client)?;
     }
     Ok(Completed::tag(tag))

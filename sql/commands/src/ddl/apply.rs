@@ -152,7 +152,7 @@ fn change_future<'a>(
         }
         backend.state.active().expect("a transaction is running").sequences.extend(changed.sequences);
         for (table, check) in changed.checks {
-            Box::pin(row_calls::validate_check(backend, table, check, deadline)).await?;
+            row_calls::validate_check(backend, table, check, deadline).await?;
         }
         Ok(changed.tag)
     })

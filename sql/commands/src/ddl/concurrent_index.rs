@@ -22,6 +22,7 @@ use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, NullClient, Severity};
 use cairn_sql_exec::execute::{bulk_load, interrupts};
 use cairn_sql_exec::failure::{Failure, serialization_failure};
+use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::plan::prepare;
 use cairn_sql_exec::remote::IndexBuildPhase;
 use cairn_sql_exec::transaction::locks;
@@ -139,22 +140,33 @@ pub(super) fn upgrade_notice() -> SqlError {
 impl IndexBuilds {
     /// Starts a statement of the coordinator in a participant's transaction, which is READ COMMITTED.
     pub async fn start_part(&mut self, backend: &mut Backend, text: &str) -> Result<(), Failure> {
-        let mut prepared = prepare::prepare_one(backend, text, &[])?;
-        loop {
-            let binding = locking::lock_statement(backend, &mut prepared, None).await?;
-            let Some(binding) = binding.filter(|binding| binding.plan.is_concurrent) else {
-                return Err(
-                    serialization_failure("a shard cannot build the index concurrently during an upgrade").into()
-                );
-            };
-            let ddl = ddl_of(&prepared)?;
-            let _progress = progress::Report::begin(&backend.activity, ddl, true);
-            self.locks.extend(binding.plan.compatible.iter().map(|table| (*table, final_mode(ddl))));
-            match self.start(backend, ddl, &binding, None, &mut NullClient).await {
-                Err(Failure::Sql(error)) if locking::is_stale_binding(&error) => {}
-                started => return started.map(drop),
+        self.start_part_future(backend, text).await
+    }
+
+    #[inline(never)]
+    fn start_part_future<'a>(
+        &'a mut self,
+        backend: &'a mut Backend,
+        text: &'a str,
+    ) -> BoxFuture<'a, Result<(), Failure>> {
+        Box::pin(async move {
+            let mut prepared = prepare::prepare_one(backend, text, &[])?;
+            loop {
+                let binding = locking::lock_statement(backend, &mut prepared, None).await?;
+                let Some(binding) = binding.filter(|binding| binding.plan.is_concurrent) else {
+                    return Err(
+                        serialization_failure("a shard cannot build the index concurrently during an upgrade").into()
+                    );
+                };
+                let ddl = ddl_of(&prepared)?;
+                let _progress = progress::Report::begin(&backend.activity, ddl, true);
+                self.locks.extend(binding.plan.compatible.iter().map(|table| (*table, final_mode(ddl))));
+                match self.start(backend, ddl, &binding, None, &mut NullClient).await {
+                    Err(Failure::Sql(error)) if locking::is_stale_binding(&error) => {}
+                    started => return started.map(drop),
+                }
             }
-        }
+        })
     }
 
     /// Completes the builds of a participant. Its locks wait only for commits that are in flight.
@@ -213,12 +225,23 @@ impl IndexBuilds {
 
     /// Runs one round, after the engines have received the entries so far. Returns the number of changed rows.
     pub async fn catch_up(&mut self, backend: &mut Backend, deadline: Option<Instant>) -> Result<usize, Failure> {
-        bulk_load::flush(backend, FINAL_BYTES, deadline).await?;
-        let (last, spaces) = backend.with_txn(|_, txn| (txn.bulk_load_index(), txn.bulk_loaded_spaces().to_vec()));
-        if !backend.core.with_shard(|shard| shard.is_applied(last)) {
-            interrupts::wait_applied(backend, last, &spaces, deadline).await?;
-        }
-        self.apply_changes(backend, deadline).await
+        self.catch_up_future(backend, deadline).await
+    }
+
+    #[inline(never)]
+    fn catch_up_future<'a>(
+        &'a mut self,
+        backend: &'a mut Backend,
+        deadline: Option<Instant>,
+    ) -> BoxFuture<'a, Result<usize, Failure>> {
+        Box::pin(async move {
+            bulk_load::flush(backend, FINAL_BYTES, deadline).await?;
+            let (last, spaces) = backend.with_txn(|_, txn| (txn.bulk_load_index(), txn.bulk_loaded_spaces().to_vec()));
+            if !backend.core.with_shard(|shard| shard.is_applied(last)) {
+                interrupts::wait_applied(backend, last, &spaces, deadline).await?;
+            }
+            self.apply_changes(backend, deadline).await
+        })
     }
 
     /// Brings each index to a new snapshot. Returns the number of changed rows.

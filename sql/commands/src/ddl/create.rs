@@ -350,7 +350,7 @@ pub(crate) async fn create_table_as(
         let materialized = matches!(new.kind, TableKind::Materialized(_));
         return Ok(Completed::tag(if materialized { "CREATE MATERIALIZED VIEW" } else { "CREATE TABLE AS" }));
     }
-    let mut staged = Box::pin(stages::materialize_staged_query(backend, query, prepared, params, deadline)).await?;
+    let mut staged = stages::materialize_staged_query(backend, query, prepared, params, deadline).await?;
     if staged.is_none()
         && prepared.tables().is_empty()
         && prepared.bound.as_ref().is_some_and(|bound| bound.flags.system)

@@ -19,6 +19,7 @@ use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::core::Core;
 use cairn_sql_exec::failure::{Failure, serialization_failure};
+use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::lease::{allows_concurrent_ddl, allows_unused_copies, wait_for_release_reports};
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate;
@@ -150,74 +151,81 @@ impl Acquisition {
 
 /// Takes the locks of a statement's plan, and rebinds `prepared` under them. Returns `None` if the statement needs the
 /// exclusive catalog lock, or none.
-pub(super) async fn lock_statement(
-    backend: &mut Backend,
-    prepared: &mut Rc<Prepared>,
+#[inline(never)]
+pub(super) fn lock_statement<'a>(
+    backend: &'a mut Backend,
+    prepared: &'a mut Rc<Prepared>,
     deadline: Option<Instant>,
-) -> Result<Option<Binding>, Failure> {
-    let (mark, objects) = (backend.with_txn(Shard::lock_mark), backend.database.catalog_spaces.objects);
-    let mut acquisition = Acquisition { objects, mark, has_waited_for_object: false, backoffs: 0 };
-    let (core, mut closed) = (backend.core.clone(), ClosedTables::default());
-    if !(shares_catalog_lock(&backend.core, backend.is_participant(), &backend.state)
-        || is_temporary_ddl(&backend.catalog(), prepared))
-    {
-        backend.interruptible(deadline, wait_for_releases(&core, backend.settings.decoded().lock_timeout_ms)).await??;
-    }
-    while shares_catalog_lock(&backend.core, backend.is_participant(), &backend.state)
-        && backend.check_writable("").is_ok()
-    {
-        // In-doubt DDL may have been acknowledged, so the statement must be bound to its result.
-        if in_doubt::has_in_doubt_ddl(&core)
-            && (!is_temporary_ddl(&backend.catalog(), prepared)
-                || in_doubt::skips_object_while_ddl_in_doubt(backend, prepared))
+) -> BoxFuture<'a, Result<Option<Binding>, Failure>> {
+    Box::pin(async move {
+        let (mark, objects) = (backend.with_txn(Shard::lock_mark), backend.database.catalog_spaces.objects);
+        let mut acquisition = Acquisition { objects, mark, has_waited_for_object: false, backoffs: 0 };
+        let (core, mut closed) = (backend.core.clone(), ClosedTables::default());
+        if !(shares_catalog_lock(&backend.core, backend.is_participant(), &backend.state)
+            || is_temporary_ddl(&backend.catalog(), prepared))
         {
-            let resolved = in_doubt::wait_for_in_doubt_ddl(backend, deadline);
-            match backend.settings.decoded().lock_timeout_ms {
-                0 => resolved.await?,
-                ms => core.timeout(Duration::from_millis(ms), resolved).await.map_err(|_| lock_timeout_error())??,
-            }
+            backend
+                .interruptible(deadline, wait_for_releases(&core, backend.settings.decoded().lock_timeout_ms))
+                .await??;
         }
-        let (committed, shared) = (backend.database.catalog(), backend.shared_catalog());
-        *prepared = revalidate::rebind_if_stale(backend, prepared.clone()).await?;
-        let (catalog, ddl) = (backend.catalog(), ddl_of(prepared)?);
-        if core.targets_removed_set(ddl) || is_temporary_ddl(&catalog, prepared) {
-            break;
-        }
-        let (has_shards, is_narrow) = (core.has_remote_tiers(), has_narrow_locks(&core, &backend.activity));
-        let mut plan = LockPlan::of(&catalog, ddl, prepared, has_shards, is_narrow);
-        if !is_narrow
-            && has_narrow_local_locks(&core, &backend.activity)
-            && narrow_locks::applies_beside_shards(&catalog, ddl, &plan.table_locks())
+        while shares_catalog_lock(&backend.core, backend.is_participant(), &backend.state)
+            && backend.check_writable("").is_ok()
         {
-            plan = LockPlan::of(&catalog, ddl, prepared, true, true);
-        }
-        let tables = plan.table_locks();
-        if closed.close(backend, &tables, deadline).await? {
-            continue;
-        }
-        match backend.with_txn(|shard, txn| acquisition.advance(shard, txn, &plan)) {
-            Ok(None) => {
-                closed.record_grants(backend, &tables);
-                locks::enable_nested_calls(&backend.offloaded, prepared);
-                if matches!(ddl, Ddl::CreateTableAs { .. } | Ddl::Refresh { .. }) {
-                    // Its query can lock and write rows, and must wait for in-doubt ones.
-                    *prepared = locks::lock_statement_tables(backend, prepared.clone(), deadline).await?;
-                }
-                if committed.version == backend.database.catalog().version {
-                    // A statement that contains fetched rows was not bound again.
-                    let bound_to = &mut backend.state.active().expect("a transaction is running").ddl_bound_to;
-                    let catalog = bound_to.take().filter(|_| prepared.is_fragment).unwrap_or(committed);
-                    *bound_to = Some(catalog.clone());
-                    return Ok(Some(Binding { plan, has_shards, catalog, shared }));
+            // In-doubt DDL may have been acknowledged, so the statement must be bound to its result.
+            if in_doubt::has_in_doubt_ddl(&core)
+                && (!is_temporary_ddl(&backend.catalog(), prepared)
+                    || in_doubt::skips_object_while_ddl_in_doubt(backend, prepared))
+            {
+                let resolved = in_doubt::wait_for_in_doubt_ddl(backend, deadline);
+                match backend.settings.decoded().lock_timeout_ms {
+                    0 => resolved.await?,
+                    ms => {
+                        core.timeout(Duration::from_millis(ms), resolved).await.map_err(|_| lock_timeout_error())??
+                    }
                 }
             }
-            Ok(Some(Lock::Queued(ticket))) => locks::wait_for_lock(backend, ticket, deadline).await?,
-            Ok(Some(_)) | Err(TxnError::Restart) => {}
-            Err(error) => return Err(error.into()),
+            let (committed, shared) = (backend.database.catalog(), backend.shared_catalog());
+            *prepared = revalidate::rebind_if_stale(backend, prepared.clone()).await?;
+            let (catalog, ddl) = (backend.catalog(), ddl_of(prepared)?);
+            if core.targets_removed_set(ddl) || is_temporary_ddl(&catalog, prepared) {
+                break;
+            }
+            let (has_shards, is_narrow) = (core.has_remote_tiers(), has_narrow_locks(&core, &backend.activity));
+            let mut plan = LockPlan::of(&catalog, ddl, prepared, has_shards, is_narrow);
+            if !is_narrow
+                && has_narrow_local_locks(&core, &backend.activity)
+                && narrow_locks::applies_beside_shards(&catalog, ddl, &plan.table_locks())
+            {
+                plan = LockPlan::of(&catalog, ddl, prepared, true, true);
+            }
+            let tables = plan.table_locks();
+            if closed.close(backend, &tables, deadline).await? {
+                continue;
+            }
+            match backend.with_txn(|shard, txn| acquisition.advance(shard, txn, &plan)) {
+                Ok(None) => {
+                    closed.record_grants(backend, &tables);
+                    locks::enable_nested_calls(&backend.offloaded, prepared);
+                    if matches!(ddl, Ddl::CreateTableAs { .. } | Ddl::Refresh { .. }) {
+                        // Its query can lock and write rows, and must wait for in-doubt ones.
+                        *prepared = locks::lock_statement_tables(backend, prepared.clone(), deadline).await?;
+                    }
+                    if committed.version == backend.database.catalog().version {
+                        // A statement that contains fetched rows was not bound again.
+                        let bound_to = &mut backend.state.active().expect("a transaction is running").ddl_bound_to;
+                        let catalog = bound_to.take().filter(|_| prepared.is_fragment).unwrap_or(committed);
+                        *bound_to = Some(catalog.clone());
+                        return Ok(Some(Binding { plan, has_shards, catalog, shared }));
+                    }
+                }
+                Ok(Some(Lock::Queued(ticket))) => locks::wait_for_lock(backend, ticket, deadline).await?,
+                Ok(Some(_)) | Err(TxnError::Restart) => {}
+                Err(error) => return Err(error.into()),
+            }
+            backend.restart_statement()?;
         }
-        backend.restart_statement()?;
-    }
-    Ok(None)
+        Ok(None)
+    })
 }
 
 /// Takes the catalog lock and object locks, for a command that is not bound to the catalog. `wanted` is called again

@@ -62,7 +62,7 @@ async fn replace_view_rows(
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
     let materialized = match query {
-        Some(query) => Box::pin(stages::materialize_staged_query(backend, query, prepared, &[], deadline)).await?,
+        Some(query) => stages::materialize_staged_query(backend, query, prepared, &[], deadline).await?,
         None => None,
     };
     let query = materialized.as_ref().and_then(Prepared::query).or(query);

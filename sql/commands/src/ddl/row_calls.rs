@@ -12,6 +12,7 @@ use cairn_sql_catalog::schema::Table;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::execute::stages;
 use cairn_sql_exec::failure::{Failure, txn_error};
+use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::plan::prepare;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_types::functions::record;
@@ -96,33 +97,52 @@ pub async fn validate_check(
     check: Oid,
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
-    let catalog = backend.catalog();
-    let Some(table) = catalog.table(table) else { return Ok(()) };
-    let Some(check) = table.checks.iter().find(|own| own.oid == check) else { return Ok(()) };
-    if catalog.active_row_security(&backend.shared_catalog(), &backend.session_identity().identity, table.oid).is_some()
-    {
-        let error = SqlError::unsupported(
-            "validating a CHECK constraint that calls a function under forced row-level security",
+    validate_check_future(backend, table, check, deadline).await
+}
+
+#[inline(never)]
+fn validate_check_future(
+    backend: &mut Backend,
+    table: Oid,
+    check: Oid,
+    deadline: Option<Instant>,
+) -> BoxFuture<'_, Result<(), Failure>> {
+    Box::pin(async move {
+        let catalog = backend.catalog();
+        let Some(table) = catalog.table(table) else { return Ok(()) };
+        let Some(check) = table.checks.iter().find(|own| own.oid == check) else { return Ok(()) };
+        if catalog
+            .active_row_security(&backend.shared_catalog(), &backend.session_identity().identity, table.oid)
+            .is_some()
+        {
+            let error = SqlError::unsupported(
+                "validating a CHECK constraint that calls a function under forced row-level security",
+            );
+            return Err(error.hint("Use ALTER TABLE ... NO FORCE ROW LEVEL SECURITY in the same transaction.").into());
+        }
+        let only = if is_parent(&catalog, table.oid) { "ONLY " } else { "" };
+        let text = format!(
+            "SELECT 1 FROM {only}{} WHERE NOT ({}) LIMIT 1",
+            backend.qualified_table_name(table),
+            check.expression
         );
-        return Err(error.hint("Use ALTER TABLE ... NO FORCE ROW LEVEL SECURITY in the same transaction.").into());
-    }
-    let only = if is_parent(&catalog, table.oid) { "ONLY " } else { "" };
-    let text =
-        format!("SELECT 1 FROM {only}{} WHERE NOT ({}) LIMIT 1", backend.qualified_table_name(table), check.expression);
-    let violations = if table.clusters.is_empty() {
-        run_internal(backend, &text, &[], &[], deadline).await?
-    } else {
-        let prepared = prepare::prepare_one(backend, &text, &[])?;
-        let query = prepared.query().cloned().ok_or_else(|| SqlError::internal("validation query is not a query"))?;
-        Box::pin(stages::run_distributed_query(backend, query, &prepared, &[], deadline)).await?
-    };
-    if violations.is_empty() {
-        return Ok(());
-    }
-    let message = format!("check constraint \"{}\" of relation \"{}\" is violated by some row", check.name, table.name);
-    let mut error = SqlError::new(SqlState::CHECK_VIOLATION, message);
-    let fields = error.fields_mut();
-    fields.schema = catalog.schema_by_oid(table.schema).map(|schema| schema.name.to_string());
-    (fields.table, fields.constraint) = (Some(table.name.to_string()), Some(check.name.to_string()));
-    Err(error.into())
+        let violations = if table.clusters.is_empty() {
+            run_internal(backend, &text, &[], &[], deadline).await?
+        } else {
+            let prepared = prepare::prepare_one(backend, &text, &[])?;
+            let query =
+                prepared.query().cloned().ok_or_else(|| SqlError::internal("validation query is not a query"))?;
+            stages::run_distributed_query(backend, query, &prepared, &[], deadline).await?
+        };
+        if violations.is_empty() {
+            return Ok(());
+        }
+        let message =
+            format!("check constraint \"{}\" of relation \"{}\" is violated by some row", check.name, table.name);
+        let mut error = SqlError::new(SqlState::CHECK_VIOLATION, message);
+        let fields = error.fields_mut();
+        fields.schema = catalog.schema_by_oid(table.schema).map(|schema| schema.name.to_string());
+        (fields.table, fields.constraint) = (Some(table.name.to_string()), Some(check.name.to_string()));
+        Err(error.into())
+    })
 }

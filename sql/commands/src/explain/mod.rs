@@ -22,6 +22,7 @@ use cairn_sql_exec::execute::sinks;
 use cairn_sql_exec::execute::stages;
 use cairn_sql_exec::execute::statements::{Completed, ResultOptions};
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::variants;
 use cairn_sql_exec::transaction::locks;
@@ -48,50 +49,65 @@ pub async fn run_explain(
     deadline: Option<Instant>,
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
-    backend.ensure_transaction(None)?;
-    backend.begin_statement()?;
-    let prepared = locks::lock_statement_tables(backend, prepared.clone(), deadline).await?;
-    lock_before_distributed_snapshot(backend, &prepared, params, deadline).await?;
-    backend.remote.begin_distributed_read(backend, &prepared, options.alone, deadline).await?;
-    let Some(Statement::Utility(utility)) = prepared.statement() else { unreachable!("called for EXPLAIN") };
-    let Utility::Explain { analyze, verbose, format, costs, statement } = &**utility else {
-        unreachable!("called for EXPLAIN")
-    };
-    if *analyze && prepared.tables().iter().any(|used| used.write || used.locked) {
-        backend.check_tables_writable(command_name(statement), prepared.tables())?;
-    }
-    let mut inner = explained_statement(&prepared, statement)?;
-    inner.measured = analyze.then(Arc::default);
-    let (inner, began) = (Rc::new(inner), Instant::now());
-    let is_remote = backend.accesses_remote_tables(&inner) && !matches!(**statement, Statement::Ddl(_));
-    let plan = match is_remote {
-        true => Plan::Distributed(backend.remote.explain_distributed(backend, &inner, params, deadline).await?),
-        false => local_plan(backend, &inner, params, deadline).await?,
-    };
-    let planning = began.elapsed().as_secs_f64() * 1e3;
-    let writes = inner.tables().iter().any(|used| used.write) && !matches!(**statement, Statement::Ddl(_));
-    let may_reach_shards = is_remote || writes && backend.remote.has_cross_shard_constraints(backend);
-    let count = match *analyze {
-        false => None,
-        true if may_reach_shards || modify::fires_triggers(backend, &inner) => {
-            Some(run_discarding_output(backend, inner.clone(), params).await?)
+    run_explain_future(backend, prepared, params, options, deadline, &mut ClientRef::new(client)).await
+}
+
+#[inline(never)]
+fn run_explain_future<'a>(
+    backend: &'a mut Backend,
+    prepared: &'a Rc<Prepared>,
+    params: &'a [Datum],
+    options: ResultOptions<'a>,
+    deadline: Option<Instant>,
+    client: &'a mut ClientRef<'_>,
+) -> BoxFuture<'a, Result<Completed, Failure>> {
+    Box::pin(async move {
+        backend.ensure_transaction(None)?;
+        backend.begin_statement()?;
+        let prepared = locks::lock_statement_tables(backend, prepared.clone(), deadline).await?;
+        lock_before_distributed_snapshot(backend, &prepared, params, deadline).await?;
+        backend.remote.begin_distributed_read(backend, &prepared, options.alone, deadline).await?;
+        let Some(Statement::Utility(utility)) = prepared.statement() else { unreachable!("called for EXPLAIN") };
+        let Utility::Explain { analyze, verbose, format, costs, statement } = &**utility else {
+            unreachable!("called for EXPLAIN")
+        };
+        if *analyze && prepared.tables().iter().any(|used| used.write || used.locked) {
+            backend.check_tables_writable(command_name(statement), prepared.tables())?;
         }
-        true => Some(run_explained(backend, &inner, params, deadline).await?),
-    };
-    let millis = began.elapsed().as_secs_f64() * 1e3 - planning;
-    let (mut tree, details) = describe(plan, &inner, *verbose);
-    let totals = count.map(|rows| Measurement { loops: 1, rows, first_ms: millis, total_ms: millis });
-    tree.root.actual = tree.root.actual.or(totals);
-    // Distributed plans have no estimates.
-    if *costs && !is_remote {
-        add_estimates(&mut tree.root, backend, &inner, params);
-    }
-    resolve_type_names(&mut tree.root, backend);
-    let lines = Report { tree, details, costs: *costs, times: analyze.then_some((planning, millis)) }.format(*format);
-    let rows: Vec<Vec<Datum>> = lines.iter().map(|line| vec![Datum::text(backend.with_type_names(line))]).collect();
-    let columns: Vec<OutputColumn> = prepared.columns().unwrap_or(&[]).to_vec();
-    sinks::send_utility_rows(backend, &columns, &rows, options, client)?;
-    Ok(Completed::tag("EXPLAIN"))
+        let mut inner = explained_statement(&prepared, statement)?;
+        inner.measured = analyze.then(Arc::default);
+        let (inner, began) = (Rc::new(inner), Instant::now());
+        let is_remote = backend.accesses_remote_tables(&inner) && !matches!(**statement, Statement::Ddl(_));
+        let plan = match is_remote {
+            true => Plan::Distributed(backend.remote.explain_distributed(backend, &inner, params, deadline).await?),
+            false => local_plan(backend, &inner, params, deadline).await?,
+        };
+        let planning = began.elapsed().as_secs_f64() * 1e3;
+        let writes = inner.tables().iter().any(|used| used.write) && !matches!(**statement, Statement::Ddl(_));
+        let may_reach_shards = is_remote || writes && backend.remote.has_cross_shard_constraints(backend);
+        let count = match *analyze {
+            false => None,
+            true if may_reach_shards || modify::fires_triggers(backend, &inner) => {
+                Some(run_discarding_output(backend, inner.clone(), params).await?)
+            }
+            true => Some(run_explained(backend, &inner, params, deadline).await?),
+        };
+        let millis = began.elapsed().as_secs_f64() * 1e3 - planning;
+        let (mut tree, details) = describe(plan, &inner, *verbose);
+        let totals = count.map(|rows| Measurement { loops: 1, rows, first_ms: millis, total_ms: millis });
+        tree.root.actual = tree.root.actual.or(totals);
+        // Distributed plans have no estimates.
+        if *costs && !is_remote {
+            add_estimates(&mut tree.root, backend, &inner, params);
+        }
+        resolve_type_names(&mut tree.root, backend);
+        let lines =
+            Report { tree, details, costs: *costs, times: analyze.then_some((planning, millis)) }.format(*format);
+        let rows: Vec<Vec<Datum>> = lines.iter().map(|line| vec![Datum::text(backend.with_type_names(line))]).collect();
+        let columns: Vec<OutputColumn> = prepared.columns().unwrap_or(&[]).to_vec();
+        sinks::send_utility_rows(backend, &columns, &rows, options, client)?;
+        Ok(Completed::tag("EXPLAIN"))
+    })
 }
 
 /// Returns the tree of a plan, or of the analytical query that has run instead, and any further lines.

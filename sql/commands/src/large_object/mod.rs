@@ -19,6 +19,7 @@ use cairn_sql_catalog::comment::{Subject, class};
 use cairn_sql_catalog::{Oid, large_objects};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::failure::{Failure, catalog_error};
+use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::transaction::descriptors::{self, READ, WRITE};
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
@@ -61,110 +62,122 @@ pub async fn call_large_object_function(
     args: &[Datum],
     deadline: Option<Instant>,
 ) -> Result<Datum, Failure> {
-    use Datum::{Bytea, Int4, Int8, Oid};
-    if is_write_function(name) {
-        backend.check_writable(&format!("{name}()"))?;
-    }
-    Ok(match (name, args) {
-        ("lo_creat", [_]) => Oid(create_large_object(backend, 0, deadline).await?),
-        ("lo_create", [Oid(object)]) => Oid(create_large_object(backend, *object, deadline).await?),
-        ("lo_from_bytea", [Oid(object), Bytea(data)]) => {
-            let object = create_large_object(backend, *object, deadline).await?;
-            pages::write_large_object(backend, object, 0, data, deadline).await?;
-            Oid(object)
+    call_large_object_function_future(backend, name, args, deadline).await
+}
+
+#[inline(never)]
+fn call_large_object_function_future<'a>(
+    backend: &'a mut Backend,
+    name: &'a str,
+    args: &'a [Datum],
+    deadline: Option<Instant>,
+) -> BoxFuture<'a, Result<Datum, Failure>> {
+    Box::pin(async move {
+        use Datum::{Bytea, Int4, Int8, Oid};
+        if is_write_function(name) {
+            backend.check_writable(&format!("{name}()"))?;
         }
-        ("lo_unlink", [Oid(object)]) => {
-            check_large_object(backend, *object, Need::Ownership, deadline).await?;
-            drop_large_object_comment(backend, *object, deadline).await?;
-            internal::run_unrestricted(backend, UNLINK, &[TypeId::OID], &[Oid(*object)], deadline).await?;
-            pages::delete_pages_from(backend, *object, 0, deadline).await?;
-            descriptors::large_object_descriptors(backend).close_all_of(*object);
-            Int4(1)
-        }
-        ("lo_open", [Oid(object), Int4(flags)]) => {
-            if flags & (READ | WRITE) == 0 {
-                return Err(invalid(format!("invalid flags for opening a large object: {flags}")).into());
+        Ok(match (name, args) {
+            ("lo_creat", [_]) => Oid(create_large_object(backend, 0, deadline).await?),
+            ("lo_create", [Oid(object)]) => Oid(create_large_object(backend, *object, deadline).await?),
+            ("lo_from_bytea", [Oid(object), Bytea(data)]) => {
+                let object = create_large_object(backend, *object, deadline).await?;
+                pages::write_large_object(backend, object, 0, data, deadline).await?;
+                Oid(object)
             }
-            if flags & WRITE != 0 {
-                backend.check_writable("lo_open(INV_WRITE)")?;
+            ("lo_unlink", [Oid(object)]) => {
+                check_large_object(backend, *object, Need::Ownership, deadline).await?;
+                drop_large_object_comment(backend, *object, deadline).await?;
+                internal::run_unrestricted(backend, UNLINK, &[TypeId::OID], &[Oid(*object)], deadline).await?;
+                pages::delete_pages_from(backend, *object, 0, deadline).await?;
+                descriptors::large_object_descriptors(backend).close_all_of(*object);
+                Int4(1)
             }
-            check_large_object(
-                backend,
-                *object,
-                Need::Privileges(if flags & WRITE == 0 { Privileges::SELECT } else { privileges::ALL }),
-                deadline,
-            )
-            .await?;
-            Int4(descriptors::open_large_object(backend, *object, *flags))
-        }
-        ("lo_close", [Int4(descriptor)]) => {
-            descriptors::large_object_descriptors(backend).close(*descriptor)?;
-            Int4(0)
-        }
-        ("loread", [Int4(descriptor), Int4(length)]) => {
-            let open = descriptors::large_object_descriptors(backend).readable(*descriptor)?;
-            let length = i64::from((*length).max(0));
-            let data = pages::read_large_object(backend, open.object, open.position, length, deadline).await?;
-            descriptors::large_object_descriptors(backend).get(*descriptor)?.position += data.len() as i64;
-            Bytea(data.into())
-        }
-        ("lowrite", [Int4(descriptor), Bytea(data)]) => {
-            let open = descriptors::large_object_descriptors(backend).writable(*descriptor)?;
-            pages::write_large_object(backend, open.object, open.position, data, deadline).await?;
-            descriptors::large_object_descriptors(backend).get(*descriptor)?.position += data.len() as i64;
-            Int4(data.len() as i32)
-        }
-        ("lo_lseek", [Int4(descriptor), Int4(offset), Int4(whence)]) => {
-            let to = seek_large_object(backend, *descriptor, i64::from(*offset), *whence, deadline).await?;
-            offset_as_int4(to, name, *descriptor)?
-        }
-        ("lo_lseek64", [Int4(descriptor), Int8(offset), Int4(whence)]) => {
-            Int8(seek_large_object(backend, *descriptor, *offset, *whence, deadline).await?)
-        }
-        ("lo_tell", [Int4(descriptor)]) => offset_as_int4(
-            descriptors::large_object_descriptors(backend).get(*descriptor)?.position,
-            name,
-            *descriptor,
-        )?,
-        ("lo_tell64", [Int4(descriptor)]) => {
-            Int8(descriptors::large_object_descriptors(backend).get(*descriptor)?.position)
-        }
-        ("lo_truncate", [Int4(descriptor), Int4(length)]) => {
-            pages::truncate_large_object(backend, *descriptor, i64::from(*length), deadline).await?
-        }
-        ("lo_truncate64", [Int4(descriptor), Int8(length)]) => {
-            pages::truncate_large_object(backend, *descriptor, *length, deadline).await?
-        }
-        ("lo_get", [Oid(object)]) => {
-            check_large_object(backend, *object, Need::Privileges(Privileges::SELECT), deadline).await?;
-            Bytea(pages::read_large_object(backend, *object, 0, i64::MAX, deadline).await?.into())
-        }
-        ("lo_get", [Oid(object), Int8(offset), Int4(length)]) => {
-            if *length < 0 {
-                return Err(invalid("requested length cannot be negative").into());
+            ("lo_open", [Oid(object), Int4(flags)]) => {
+                if flags & (READ | WRITE) == 0 {
+                    return Err(invalid(format!("invalid flags for opening a large object: {flags}")).into());
+                }
+                if flags & WRITE != 0 {
+                    backend.check_writable("lo_open(INV_WRITE)")?;
+                }
+                check_large_object(
+                    backend,
+                    *object,
+                    Need::Privileges(if flags & WRITE == 0 { Privileges::SELECT } else { privileges::ALL }),
+                    deadline,
+                )
+                .await?;
+                Int4(descriptors::open_large_object(backend, *object, *flags))
             }
-            check_large_object(backend, *object, Need::Privileges(Privileges::SELECT), deadline).await?;
-            let offset = check_offset(*offset)?;
-            Bytea(pages::read_large_object(backend, *object, offset, i64::from(*length), deadline).await?.into())
-        }
-        ("lo_put", [Oid(object), Int8(offset), Bytea(data)]) => {
-            check_large_object(backend, *object, Need::Privileges(privileges::ALL), deadline).await?;
-            pages::write_large_object(backend, *object, check_offset(*offset)?, data, deadline).await?;
-            Datum::text("")
-        }
-        ("lo_import" | "lo_export", _) if !backend.session_identity().identity.superuser => {
-            return Err(SqlError::new(
-                SqlState::INSUFFICIENT_PRIVILEGE,
-                format!("permission denied for function {name}"),
-            )
-            .into());
-        }
-        ("lo_import" | "lo_export", _) => {
-            let error = SqlError::unsupported(format!("server-side {name}()"));
-            let hint = "Use the client-side functions, such as psql's \\lo_import and \\lo_export.";
-            return Err(error.hint(hint).into());
-        }
-        _ => return Err(SqlError::internal(format!("unexpected argument types for {name}")).into()),
+            ("lo_close", [Int4(descriptor)]) => {
+                descriptors::large_object_descriptors(backend).close(*descriptor)?;
+                Int4(0)
+            }
+            ("loread", [Int4(descriptor), Int4(length)]) => {
+                let open = descriptors::large_object_descriptors(backend).readable(*descriptor)?;
+                let length = i64::from((*length).max(0));
+                let data = pages::read_large_object(backend, open.object, open.position, length, deadline).await?;
+                descriptors::large_object_descriptors(backend).get(*descriptor)?.position += data.len() as i64;
+                Bytea(data.into())
+            }
+            ("lowrite", [Int4(descriptor), Bytea(data)]) => {
+                let open = descriptors::large_object_descriptors(backend).writable(*descriptor)?;
+                pages::write_large_object(backend, open.object, open.position, data, deadline).await?;
+                descriptors::large_object_descriptors(backend).get(*descriptor)?.position += data.len() as i64;
+                Int4(data.len() as i32)
+            }
+            ("lo_lseek", [Int4(descriptor), Int4(offset), Int4(whence)]) => {
+                let to = seek_large_object(backend, *descriptor, i64::from(*offset), *whence, deadline).await?;
+                offset_as_int4(to, name, *descriptor)?
+            }
+            ("lo_lseek64", [Int4(descriptor), Int8(offset), Int4(whence)]) => {
+                Int8(seek_large_object(backend, *descriptor, *offset, *whence, deadline).await?)
+            }
+            ("lo_tell", [Int4(descriptor)]) => offset_as_int4(
+                descriptors::large_object_descriptors(backend).get(*descriptor)?.position,
+                name,
+                *descriptor,
+            )?,
+            ("lo_tell64", [Int4(descriptor)]) => {
+                Int8(descriptors::large_object_descriptors(backend).get(*descriptor)?.position)
+            }
+            ("lo_truncate", [Int4(descriptor), Int4(length)]) => {
+                pages::truncate_large_object(backend, *descriptor, i64::from(*length), deadline).await?
+            }
+            ("lo_truncate64", [Int4(descriptor), Int8(length)]) => {
+                pages::truncate_large_object(backend, *descriptor, *length, deadline).await?
+            }
+            ("lo_get", [Oid(object)]) => {
+                check_large_object(backend, *object, Need::Privileges(Privileges::SELECT), deadline).await?;
+                Bytea(pages::read_large_object(backend, *object, 0, i64::MAX, deadline).await?.into())
+            }
+            ("lo_get", [Oid(object), Int8(offset), Int4(length)]) => {
+                if *length < 0 {
+                    return Err(invalid("requested length cannot be negative").into());
+                }
+                check_large_object(backend, *object, Need::Privileges(Privileges::SELECT), deadline).await?;
+                let offset = check_offset(*offset)?;
+                Bytea(pages::read_large_object(backend, *object, offset, i64::from(*length), deadline).await?.into())
+            }
+            ("lo_put", [Oid(object), Int8(offset), Bytea(data)]) => {
+                check_large_object(backend, *object, Need::Privileges(privileges::ALL), deadline).await?;
+                pages::write_large_object(backend, *object, check_offset(*offset)?, data, deadline).await?;
+                Datum::text("")
+            }
+            ("lo_import" | "lo_export", _) if !backend.session_identity().identity.superuser => {
+                return Err(SqlError::new(
+                    SqlState::INSUFFICIENT_PRIVILEGE,
+                    format!("permission denied for function {name}"),
+                )
+                .into());
+            }
+            ("lo_import" | "lo_export", _) => {
+                let error = SqlError::unsupported(format!("server-side {name}()"));
+                let hint = "Use the client-side functions, such as psql's \\lo_import and \\lo_export.";
+                return Err(error.hint(hint).into());
+            }
+            _ => return Err(SqlError::internal(format!("unexpected argument types for {name}")).into()),
+        })
     })
 }
 

@@ -14,6 +14,7 @@ use cairn_sql_catalog::decision_log;
 use cairn_sql_catalog::prepared::PARTS;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::Client;
+use cairn_sql_exec::client_ref::ClientRef;
 use cairn_sql_exec::core::Core;
 use cairn_sql_exec::failure::catalog_error;
 use cairn_sql_exec::transaction::state::TransactionState;
@@ -184,7 +185,7 @@ impl TwoPhaseCommit {
         let committed = match rules::count_votes(ballot.votes.iter().copied()) {
             Some(Outcome::Commit(greatest)) => {
                 self.core.shared_clock().observe(Timestamp(greatest));
-                control::commit_local(backend, client).await
+                control::commit_local_boxed(backend, ClientRef::new(client)).await
             }
             _ => Err(ballot.into_error()),
         };

@@ -204,7 +204,7 @@ async fn prepare(backend: &mut Backend, gid: &str, participants: Vec<String>) ->
     two_phase::check_preparable(backend, true)?;
     let has_ddl = backend.state.active_ref().is_some_and(|active| active.catalog.is_some());
     if has_ddl {
-        Box::pin(ddl_locks::store_additive_changes(backend)).await?;
+        ddl_locks::store_additive_changes(backend).await?;
     }
     let core = backend.core.clone();
     let preparing = Preparing::begin(&core, gid, &backend.activity)?;

@@ -222,9 +222,9 @@ impl ShardSession {
             Request::Commit if self.backend.is_failed() => {
                 Err(connection_lost("the shard has aborted its part").into())
             }
-            Request::Commit => {
-                control::commit_transaction(&mut self.backend, &mut NullClient).await.map_err(Failure::from)
-            }
+            Request::Commit => control::commit_transaction_boxed(&mut self.backend, ClientRef::new(&mut NullClient))
+                .await
+                .map_err(Failure::from),
             Request::Command(text) => Box::pin(self.run_command(&text, &mut reply)).await,
             Request::Statement { text, types, values, mode } => {
                 Box::pin(self.start(&text, &types, &values, mode, &mut reply)).await
@@ -248,7 +248,7 @@ impl ShardSession {
 
     async fn commit_implicit(&mut self) -> Result<(), Failure> {
         if matches!(self.backend.state, TransactionState::Implicit(_)) {
-            Box::pin(control::commit_transaction(&mut self.backend, &mut NullClient)).await?;
+            control::commit_transaction_boxed(&mut self.backend, ClientRef::new(&mut NullClient)).await?;
         }
         Ok(())
     }

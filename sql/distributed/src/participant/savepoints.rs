@@ -11,6 +11,7 @@ use std::time::Instant;
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::layers::{RemoteSlot, Slot};
 use cairn_sql_exec::transaction::deferred;
 use cairn_sql_exec::transaction::state::{Savepoint, TransactionState};
@@ -174,30 +175,41 @@ pub async fn set_remote_constraints(
     names: Option<&[Vec<String>]>,
     deferred: bool,
 ) -> Result<(), SqlError> {
-    if !backend.core.has_remote_tiers() || !backend.in_block() {
-        return Ok(());
-    }
-    let mode = if deferred { "DEFERRED" } else { "IMMEDIATE" };
-    let new = match names {
-        None => vec![ConstraintModeChange { command: format!("SET CONSTRAINTS ALL {mode}"), sets: None }],
-        Some(names) => {
-            let constraints = deferred::resolve_constraints(backend, names, deferred)?;
-            constraints
-                .into_iter()
-                .filter_map(|constraint| set_constraints_command(backend, constraint, mode))
-                .collect()
+    set_remote_constraints_future(backend, names, deferred).await
+}
+
+#[inline(never)]
+fn set_remote_constraints_future<'a>(
+    backend: &'a mut Backend,
+    names: Option<&'a [Vec<String>]>,
+    deferred: bool,
+) -> BoxFuture<'a, Result<(), SqlError>> {
+    Box::pin(async move {
+        if !backend.core.has_remote_tiers() || !backend.in_block() {
+            return Ok(());
         }
-    };
-    let deadline = backend.statement_deadline();
-    let mut done = Ok(());
-    for mut participant in std::mem::take(&mut backend.remote_state.get_mut().participants) {
-        if participant.is_enlisted && done.is_ok() {
-            done = send_set_constraints(backend, &mut participant, &new, deadline).await;
+        let mode = if deferred { "DEFERRED" } else { "IMMEDIATE" };
+        let new = match names {
+            None => vec![ConstraintModeChange { command: format!("SET CONSTRAINTS ALL {mode}"), sets: None }],
+            Some(names) => {
+                let constraints = deferred::resolve_constraints(backend, names, deferred)?;
+                constraints
+                    .into_iter()
+                    .filter_map(|constraint| set_constraints_command(backend, constraint, mode))
+                    .collect()
+            }
+        };
+        let deadline = backend.statement_deadline();
+        let mut done = Ok(());
+        for mut participant in std::mem::take(&mut backend.remote_state.get_mut().participants) {
+            if participant.is_enlisted && done.is_ok() {
+                done = send_set_constraints(backend, &mut participant, &new, deadline).await;
+            }
+            backend.remote_state.get_mut().put_back(participant);
         }
-        backend.remote_state.get_mut().put_back(participant);
-    }
-    backend.remote_state.get_mut().constraints.extend(new);
-    done
+        backend.remote_state.get_mut().constraints.extend(new);
+        done
+    })
 }
 
 /// Sends SET CONSTRAINTS commands to one participant. They may raise a violation, so the savepoints that can undo

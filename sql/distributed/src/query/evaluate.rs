@@ -32,7 +32,7 @@ pub(crate) async fn evaluate_row<T>(
             }
         }
         backend.mark_progress();
-        Box::pin(backend.resolve_stop(Stop::Aside, deadline)).await?;
+        backend.resolve_stop(Stop::Aside, deadline).await?;
         if !backend.resume_statement()? {
             return Err(retries_exhausted().into());
         }

@@ -45,7 +45,7 @@ pub(crate) async fn gather_remote_rows(
     move_cursors::lock_for_statement(backend, &prepared, params, deadline).await?;
     if let Some(query) = prepared.query() {
         // Wait for local partitions before the statement's snapshot is fixed.
-        Box::pin(lock_query_partitions(backend, (Some(query), &*prepared), params, None, deadline)).await?;
+        lock_query_partitions(backend, (Some(query), &*prepared), params, None, deadline).await?;
     }
     if let Some(rest) = Box::pin(workers::fetch_or_distribute(backend, &prepared, params, deadline)).await? {
         return Ok(rest);

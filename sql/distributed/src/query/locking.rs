@@ -78,7 +78,7 @@ pub(crate) async fn repeatable_query(
     while is_read_committed(&backend.state)
         && let Some(plan) = query.first_volatile_init_plan()
     {
-        let rows = Box::pin(stages::run_distributed_query(backend, plan, prepared, params, deadline)).await?;
+        let rows = stages::run_distributed_query(backend, plan, prepared, params, deadline).await?;
         query.replace_volatile_init_plan(rows);
     }
     Ok(query)

@@ -7,6 +7,7 @@ use std::time::Instant;
 use cairn_sql_catalog::functions::size::SizesThere;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_types::SqlError;
 use cairn_sql_types::functions::quote_ident;
 use cairn_txn::SpaceId;
@@ -20,35 +21,39 @@ const SIZES: &str = "SELECT nspname, relname, pg_stat_get_live_tuples(c.oid), pg
 
 /// Runs ANALYZE on the replica sets that store these tables, or any table if there are none, and refreshes the sizes.
 #[doc(hidden)]
-pub async fn analyze_remote_tables(
-    backend: &mut Backend,
-    named: &[Arc<Table>],
+#[inline(never)]
+pub fn analyze_remote_tables<'a>(
+    backend: &'a mut Backend,
+    named: &'a [Arc<Table>],
     deadline: Option<Instant>,
-) -> Result<(), SqlError> {
-    let catalog = backend.database.catalog();
-    let chosen: BTreeSet<_> =
-        named.iter().flat_map(|table| catalog.descendants(table)).chain(named).map(|table| table.oid).collect();
-    let mut names: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for table in
-        catalog.tables().filter(|table| !table.is_partitioned() && (named.is_empty() || chosen.contains(&table.oid)))
-    {
-        let schema = catalog.schema_by_oid(table.schema).map_or("", |schema| &schema.name);
-        for replica_set in table.clusters.iter() {
-            names.entry(&**replica_set).or_default().push(format!(
-                "{}.{}",
-                quote_ident(schema),
-                quote_ident(&table.name)
-            ));
+) -> BoxFuture<'a, Result<(), SqlError>> {
+    Box::pin(async move {
+        let catalog = backend.database.catalog();
+        let chosen: BTreeSet<_> =
+            named.iter().flat_map(|table| catalog.descendants(table)).chain(named).map(|table| table.oid).collect();
+        let mut names: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+        for table in catalog
+            .tables()
+            .filter(|table| !table.is_partitioned() && (named.is_empty() || chosen.contains(&table.oid)))
+        {
+            let schema = catalog.schema_by_oid(table.schema).map_or("", |schema| &schema.name);
+            for replica_set in table.clusters.iter() {
+                names.entry(&**replica_set).or_default().push(format!(
+                    "{}.{}",
+                    quote_ident(schema),
+                    quote_ident(&table.name)
+                ));
+            }
         }
-    }
-    let (core, database) = (&backend.core, &backend.core.remote_database_name(backend.database.oid));
-    let requests = names.into_iter().map(|(replica_set, names)| async move {
-        let text = format!("ANALYZE {}", names.join(", "));
-        recovery::open_admin_session(core, replica_set, database).await?.command(&text).await
-    });
-    let results = backend.interruptible(deadline, futures::future::join_all(requests)).await?;
-    refresh_remote_sizes(backend, deadline).await?;
-    results.into_iter().try_for_each(|result| result.map(drop))
+        let (core, database) = (&backend.core, &backend.core.remote_database_name(backend.database.oid));
+        let requests = names.into_iter().map(|(replica_set, names)| async move {
+            let text = format!("ANALYZE {}", names.join(", "));
+            recovery::open_admin_session(core, replica_set, database).await?.command(&text).await
+        });
+        let results = backend.interruptible(deadline, futures::future::join_all(requests)).await?;
+        refresh_remote_sizes(backend, deadline).await?;
+        results.into_iter().try_for_each(|result| result.map(drop))
+    })
 }
 
 /// Refreshes the cached sizes from all replica sets that store rows of the database.

@@ -10,6 +10,7 @@ use cairn_sql_commands::ddl::{self, DdlContext, apply, online};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::NullClient;
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::moved_rows::MovingRows;
 use cairn_sql_exec::transaction::{deferred, locks};
 use cairn_sql_router::placement::TableLocation;
@@ -26,53 +27,64 @@ use crate::schema::set_tier::{self, LoadTarget};
 use crate::transaction::coordinator;
 
 /// Gives a table and its partitions the placement of `model`.
-pub(super) async fn move_tree(
-    backend: &mut Backend,
-    root: &Arc<Table>,
-    model: &Table,
+#[inline(never)]
+pub(super) fn move_tree<'a>(
+    backend: &'a mut Backend,
+    root: &'a Arc<Table>,
+    model: &'a Table,
     deadline: Option<Instant>,
-) -> Result<(), Failure> {
-    let Table { clusters, distribution, spread, .. } = placed_like(root, model);
-    let statement = Ddl::SetTier(SetTier { table: root.clone(), tier: String::new(), clusters, distribution, spread });
-    for table in ddl::tables_to_lock(backend, &statement) {
-        locks::lock_table_in_mode(backend, table.oid, LockMode::Update, Wait::Wait, deadline, online::advance_snapshot)
+) -> BoxFuture<'a, Result<(), Failure>> {
+    Box::pin(async move {
+        let Table { clusters, distribution, spread, .. } = placed_like(root, model);
+        let statement =
+            Ddl::SetTier(SetTier { table: root.clone(), tier: String::new(), clusters, distribution, spread });
+        for table in ddl::tables_to_lock(backend, &statement) {
+            locks::lock_table_in_mode(
+                backend,
+                table.oid,
+                LockMode::Update,
+                Wait::Wait,
+                deadline,
+                online::advance_snapshot,
+            )
             .await?;
-    }
-    let (tree, mut buffers) = (tree_of(&backend.catalog(), root), Vec::new());
-    coordinator::lock_remote_exclusive(backend, &tree, deadline).await?;
-    for table in with_rows(&tree) {
-        deferred::check_no_pending_constraints(backend, "ALTER TABLE", table)?;
-        buffers.push(Arc::new(read_rows(backend, table, deadline).await?));
-    }
-    // The replica sets drop tables that become local.
-    let local = Table { clusters: Vec::new(), spread: None, ..model.clone() };
-    store_tree(backend, &tree, |_, now| placed_like(now, &local), true, deadline).await?;
-    // A row may arrive before the row that it references.
-    let unchecked = |_: &Table, now: &Table| Table { references_off: true, ..placed_like(now, model) };
-    let placed = store_tree(backend, &tree, unchecked, false, deadline).await?;
-    match TableLocation::of_table(model) {
-        Some(location) => propagate::create_remote_tables(backend, &placed, &location, deadline).await?,
-        None => {
-            // Moved rows fire no triggers. Only the transaction's in-memory catalog loses them.
-            let change = |ddl: &mut DdlContext<'_>| {
-                for table in &placed {
-                    ddl.edit.catalog.put_table(Table { triggers: Vec::new(), ..(**table).clone() });
-                }
-                Ok(String::new())
-            };
-            apply::change_catalog(backend, deadline, &mut NullClient, false, &[change]).await?;
         }
-    }
-    for (table, rows) in with_rows(&placed).zip(buffers) {
-        load_buffer(backend, table, rows, deadline).await?;
-    }
-    let restored = |old: &Table, now: &Table| Table {
-        references_off: old.references_off,
-        triggers: old.triggers.clone(),
-        ..now.clone()
-    };
-    store_tree(backend, &tree, restored, false, deadline).await?;
-    global_indexes::sync_global_indexes(backend, true, deadline).await
+        let (tree, mut buffers) = (tree_of(&backend.catalog(), root), Vec::new());
+        coordinator::lock_remote_exclusive(backend, &tree, deadline).await?;
+        for table in with_rows(&tree) {
+            deferred::check_no_pending_constraints(backend, "ALTER TABLE", table)?;
+            buffers.push(Arc::new(read_rows(backend, table, deadline).await?));
+        }
+        // The replica sets drop tables that become local.
+        let local = Table { clusters: Vec::new(), spread: None, ..model.clone() };
+        store_tree(backend, &tree, |_, now| placed_like(now, &local), true, deadline).await?;
+        // A row may arrive before the row that it references.
+        let unchecked = |_: &Table, now: &Table| Table { references_off: true, ..placed_like(now, model) };
+        let placed = store_tree(backend, &tree, unchecked, false, deadline).await?;
+        match TableLocation::of_table(model) {
+            Some(location) => propagate::create_remote_tables(backend, &placed, &location, deadline).await?,
+            None => {
+                // Moved rows fire no triggers. Only the transaction's in-memory catalog loses them.
+                let change = |ddl: &mut DdlContext<'_>| {
+                    for table in &placed {
+                        ddl.edit.catalog.put_table(Table { triggers: Vec::new(), ..(**table).clone() });
+                    }
+                    Ok(String::new())
+                };
+                apply::change_catalog(backend, deadline, &mut NullClient, false, &[change]).await?;
+            }
+        }
+        for (table, rows) in with_rows(&placed).zip(buffers) {
+            load_buffer(backend, table, rows, deadline).await?;
+        }
+        let restored = |old: &Table, now: &Table| Table {
+            references_off: old.references_off,
+            triggers: old.triggers.clone(),
+            ..now.clone()
+        };
+        store_tree(backend, &tree, restored, false, deadline).await?;
+        global_indexes::sync_global_indexes(backend, true, deadline).await
+    })
 }
 
 /// Replaces each table by what `change` makes of its original and its current definition, and updates the replica sets

@@ -134,7 +134,7 @@ pub(crate) async fn propagate_ddl(backend: &mut Backend, ddl: &Ddl, deadline: Op
     let checks = checks_to_validate(&rebase(&before, &backend.database.catalog()), &backend.catalog(), &values);
     for (table, check) in checks {
         if !backend.settings.is_restoring() {
-            Box::pin(validation::validate_check(backend, &table, check, deadline)).await?;
+            validation::validate_check(backend, &table, check, deadline).await?;
         }
     }
     foreign_keys::validate_new_foreign_keys(backend, ddl, deadline).await?;
@@ -142,7 +142,7 @@ pub(crate) async fn propagate_ddl(backend: &mut Backend, ddl: &Ddl, deadline: Op
         && let Some(placed) =
             redistribute::first_placement(&backend.core, &backend.catalog(), backend.remote_state.get(), &keyed)
     {
-        Box::pin(offline_move::move_tree(backend, &Arc::new(keyed), &placed, deadline)).await?;
+        offline_move::move_tree(backend, &Arc::new(keyed), &placed, deadline).await?;
     }
     Ok(())
 }

@@ -26,9 +26,11 @@ use cairn_sql_commands::ddl::{self, DdlContext, apply, online, stop_from_catalog
 use cairn_sql_exec::backend::{Backend, ConnectInfo};
 use cairn_sql_exec::cancel::CancelFlag;
 use cairn_sql_exec::client::NullClient;
+use cairn_sql_exec::client_ref::ClientRef;
 use cairn_sql_exec::core::Core;
 use cairn_sql_exec::core::replica_sets::bucket_count;
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::lease::allows_placement_format_2;
 use cairn_sql_exec::transaction::{control, locks};
 use cairn_sql_router::placement::TableLocation;
@@ -252,29 +254,36 @@ pub(crate) fn emptied_set(spread: &BucketPlacement, sets: &[Arc<str>], tier: &Re
 
 /// Rebalances all databases until no work is left. The server calls this periodically.
 pub async fn rebalance_tiers(core: &Rc<Core>) -> Result<(), SqlError> {
-    loop {
-        let (mut done, mut is_held) = (Ok(()), false);
-        let shared = core.shared.borrow().clone();
-        let first = shared.name_of_first().unwrap_or(&core.config.database);
-        let others = shared.databases.iter().filter(|other| !other.closed).map(|other| other.name.as_str());
-        for database in std::iter::once(first).chain(others) {
-            let mut held = BTreeSet::new();
-            done = done.and(rebalance_round(core, database, &mut held).await);
-            is_held |= !held.is_empty();
+    rebalance_tiers_future(core).await
+}
+
+#[inline(never)]
+fn rebalance_tiers_future(core: &Rc<Core>) -> BoxFuture<'_, Result<(), SqlError>> {
+    Box::pin(async move {
+        loop {
+            let (mut done, mut is_held) = (Ok(()), false);
+            let shared = core.shared.borrow().clone();
+            let first = shared.name_of_first().unwrap_or(&core.config.database);
+            let others = shared.databases.iter().filter(|other| !other.closed).map(|other| other.name.as_str());
+            for database in std::iter::once(first).chain(others) {
+                let mut held = BTreeSet::new();
+                done = done.and(rebalance_round(core, database, &mut held).await);
+                is_held |= !held.is_empty();
+            }
+            done = done.and(replica_sets::remove_drained_sets(core).await);
+            let trouble = done.as_ref().err().map(|error: &SqlError| error.fields().message.clone());
+            // Success stores an empty string, which clears the error of an earlier round.
+            core.remote_state.get().rebalance_error.replace(trouble.unwrap_or_default());
+            if core.has_remote_tiers() {
+                // An unused copy does no harm until the next attempt.
+                let _ = Box::pin(unused_copies::drop_unlocked(core)).await;
+            }
+            // A busy table is often locked. Retry it now instead of waiting for the next periodic call.
+            if !is_held {
+                return done;
+            }
         }
-        done = done.and(replica_sets::remove_drained_sets(core).await);
-        let trouble = done.as_ref().err().map(|error: &SqlError| error.fields().message.clone());
-        // Success stores an empty string, which clears the error of an earlier round.
-        core.remote_state.get().rebalance_error.replace(trouble.unwrap_or_default());
-        if core.has_remote_tiers() {
-            // An unused copy does no harm until the next attempt.
-            let _ = Box::pin(unused_copies::drop_unlocked(core)).await;
-        }
-        // A busy table is often locked. Retry it now instead of waiting for the next periodic call.
-        if !is_held {
-            return done;
-        }
-    }
+    })
 }
 
 /// Rebalances one database. Tables that other transactions have locked are retried for as long as `waits` returns
@@ -448,7 +457,9 @@ pub(crate) async fn in_own_transaction<T>(
         work(backend).await
     };
     match done.await {
-        Ok(done) => Ok(control::commit_transaction(backend, &mut NullClient).await.map(|()| done)?),
+        Ok(done) => {
+            Ok(control::commit_transaction_boxed(backend, ClientRef::new(&mut NullClient)).await.map(|()| done)?)
+        }
         Err(failure) => {
             control::abort_transaction(backend, &mut NullClient);
             Err(failure)

@@ -20,6 +20,7 @@ use cairn_sql_catalog::sharding::{BucketMap, BucketPlacement};
 use cairn_sql_commands::ddl::{DdlContext, apply, online, stop_from_catalog_error};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Severity};
+use cairn_sql_exec::client_ref::ClientRef;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::moved_rows::MovingRows;
 use cairn_sql_exec::transaction::control;
@@ -60,7 +61,7 @@ pub(crate) async fn set_tier(
     let is_rebalanced = !old.clusters.is_empty() && new.spread.is_some();
     let overlaps = old.clusters != new.clusters && old.clusters.iter().any(|set| new.clusters.contains(set));
     if old.is_partitioned() && (is_redistributed || !is_rebalanced) || overlaps && !is_rebalanced {
-        return Box::pin(offline_move::move_tree(backend, old, &moved, deadline)).await;
+        return offline_move::move_tree(backend, old, &moved, deadline).await;
     }
     if is_rebalanced {
         // Keep the current placement. The rebalancer moves the rows from there.
@@ -178,7 +179,7 @@ pub(crate) async fn wait_for_table_move(
     if new.is_transactional() || !is_outside(backend) {
         return Ok(());
     }
-    control::commit_transaction(backend, client).await?;
+    control::commit_transaction_boxed(backend, ClientRef::new(client)).await?;
     let (core, database) = (backend.core.clone(), backend.activity.database_name.clone());
     let waiting = Rc::new(());
     let waiter = Rc::downgrade(&waiting);

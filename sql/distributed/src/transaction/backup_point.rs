@@ -15,6 +15,7 @@ use cairn_sql_exec::client::NullClient;
 use cairn_sql_exec::core::Core;
 use cairn_sql_exec::core::backup::LocalSnapshots;
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::transaction::{control, locks};
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{ExportedSnapshot, LogIndex, Parts, Persisted, Timestamp};
@@ -68,52 +69,66 @@ impl BackupPointSession {
     /// Takes snapshots of all rows on this server, and blocks DDL until the session is dropped. Returns `None` if other
     /// servers store rows too.
     pub async fn hold_local_snapshots(&mut self) -> Result<Option<LocalSnapshots>, SqlError> {
-        let backend = &mut self.0;
-        loop {
-            backend.record_statement_time();
-            backend.ensure_transaction(None)?;
-            backend.begin_statement()?;
-            match take_local_snapshots(backend).await.map_err(SqlError::from) {
-                // The session's lock timeout is short, so that DDL does not queue behind it.
-                Err(error) if error.state() == SqlState::LOCK_NOT_AVAILABLE => {
-                    control::abort_transaction(backend, &mut NullClient);
+        self.hold_local_snapshots_future().await
+    }
+
+    #[inline(never)]
+    fn hold_local_snapshots_future(&mut self) -> BoxFuture<'_, Result<Option<LocalSnapshots>, SqlError>> {
+        Box::pin(async move {
+            let backend = &mut self.0;
+            loop {
+                backend.record_statement_time();
+                backend.ensure_transaction(None)?;
+                backend.begin_statement()?;
+                match take_local_snapshots(backend).await.map_err(SqlError::from) {
+                    // The session's lock timeout is short, so that DDL does not queue behind it.
+                    Err(error) if error.state() == SqlState::LOCK_NOT_AVAILABLE => {
+                        control::abort_transaction(backend, &mut NullClient);
+                    }
+                    taken => return taken,
                 }
-                taken => return taken,
             }
-        }
+        })
     }
 
     /// Takes a backup point. Returns `None` if DDL or an undecided commit prevented it. The caller should retry.
     pub async fn mark(&mut self) -> Result<Option<BackupPoint>, SqlError> {
-        let backend = &mut self.0;
-        if !backend.core.has_remote_tiers() {
-            return Ok(Some(BackupPoint {
-                home: backend.core.with_shard(|shard| shard.durable_point()),
-                others: Vec::new(),
-            }));
-        }
-        backend.record_statement_time();
-        backend.ensure_transaction(None)?;
-        let marked = match backend.begin_statement() {
-            Ok(()) => collect_backup_point(backend).await,
-            Err(error) => Err(error.into()),
-        };
-        control::abort_transaction(backend, &mut NullClient);
-        let mark = match marked.map_err(SqlError::from) {
-            Err(error) => {
-                let is_conflict = [SqlState::LOCK_NOT_AVAILABLE, SqlState::SERIALIZATION_FAILURE];
-                return if is_conflict.contains(&error.fields().state) { Ok(None) } else { Err(error) };
+        self.mark_future().await
+    }
+
+    #[inline(never)]
+    fn mark_future(&mut self) -> BoxFuture<'_, Result<Option<BackupPoint>, SqlError>> {
+        Box::pin(async move {
+            let backend = &mut self.0;
+            if !backend.core.has_remote_tiers() {
+                return Ok(Some(BackupPoint {
+                    home: backend.core.with_shard(|shard| shard.durable_point()),
+                    others: Vec::new(),
+                }));
             }
-            Ok(None) => return Ok(None),
-            Ok(Some(mark)) => mark,
-        };
-        match backend.core.waits.durable(mark.home.index).await {
-            CommitOutcome::Happened => Ok(Some(mark)),
-            _ => Err(SqlError::new(
-                SqlState::CONNECTION_EXCEPTION,
-                "could not take a backup point: the primary replica set has lost its leader",
-            )),
-        }
+            backend.record_statement_time();
+            backend.ensure_transaction(None)?;
+            let marked = match backend.begin_statement() {
+                Ok(()) => collect_backup_point(backend).await,
+                Err(error) => Err(error.into()),
+            };
+            control::abort_transaction(backend, &mut NullClient);
+            let mark = match marked.map_err(SqlError::from) {
+                Err(error) => {
+                    let is_conflict = [SqlState::LOCK_NOT_AVAILABLE, SqlState::SERIALIZATION_FAILURE];
+                    return if is_conflict.contains(&error.fields().state) { Ok(None) } else { Err(error) };
+                }
+                Ok(None) => return Ok(None),
+                Ok(Some(mark)) => mark,
+            };
+            match backend.core.waits.durable(mark.home.index).await {
+                CommitOutcome::Happened => Ok(Some(mark)),
+                _ => Err(SqlError::new(
+                    SqlState::CONNECTION_EXCEPTION,
+                    "could not take a backup point: the primary replica set has lost its leader",
+                )),
+            }
+        })
     }
 }
 

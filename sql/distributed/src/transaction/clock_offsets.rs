@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cairn_sql_exec::core::{Core, to_postgres_micros};
+use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::transaction::timestamps::{OFFSET_MAX, commit_wait_micros, set_commit_wait};
 use cairn_sql_types::{SqlError, SqlState};
 use futures::future::join_all;
@@ -77,46 +78,53 @@ fn widest_offset(others: impl Iterator<Item = Bounds>) -> [Duration; 2] {
 /// Measures the offsets and sets the commit wait of all shards. The catalog shard calls this periodically.
 /// The error is a warning for the operator.
 pub async fn measure_clocks(core: &Rc<Core>) -> Result<(), SqlError> {
-    core.databases.borrow().values().for_each(|database| database.release_catalogs(core));
-    let (shards, offsets) = (core.sets_with_rows(), &core.remote_state.get().clock_offsets.0);
-    let mut known = offsets.take();
-    let is_one_machine = shards.iter().all(|shard| core.services.has_shard(shard));
-    for (shard, mut clock) in known.extract_if(.., |shard, _| is_one_machine || !shards.contains(shard)) {
-        if clock.session.is_some() {
-            // An unreachable shard keeps its wait, which only costs time.
-            let _ = core
-                .timeout(TIMEOUT, request::<0>(core, &shard, &mut clock.session, None, ClockStep::CommitWait(0)))
-                .await;
+    measure_clocks_future(core).await
+}
+
+#[inline(never)]
+fn measure_clocks_future(core: &Rc<Core>) -> BoxFuture<'_, Result<(), SqlError>> {
+    Box::pin(async move {
+        core.databases.borrow().values().for_each(|database| database.release_catalogs(core));
+        let (shards, offsets) = (core.sets_with_rows(), &core.remote_state.get().clock_offsets.0);
+        let mut known = offsets.take();
+        let is_one_machine = shards.iter().all(|shard| core.services.has_shard(shard));
+        for (shard, mut clock) in known.extract_if(.., |shard, _| is_one_machine || !shards.contains(shard)) {
+            if clock.session.is_some() {
+                // An unreachable shard keeps its wait, which only costs time.
+                let _ = core
+                    .timeout(TIMEOUT, request::<0>(core, &shard, &mut clock.session, None, ClockStep::CommitWait(0)))
+                    .await;
+            }
         }
-    }
-    if is_one_machine {
-        set_commit_wait(core, 0);
-        return Ok(());
-    }
-    let mut clocks: BTreeMap<Arc<str>, ShardClock> =
-        shards.iter().map(|shard| (shard.clone(), known.remove(shard).unwrap_or_default())).collect();
-    join_all(clocks.iter_mut().map(|(shard, clock)| core.timeout(TIMEOUT, clock.measure(core, shard)))).await;
-    let [least, mut greatest] = widest_offset(clocks.values().filter_map(ShardClock::bounds));
-    if clocks.values().any(|clock| clock.samples.is_empty()) {
-        // An earlier leader may have measured that shard.
-        greatest = greatest.max(Duration::from_micros(commit_wait_micros(core)));
-    }
-    let fixed = core.settings.get("cairn.commit_wait")?.parse::<u64>().ok().map(Duration::from_millis);
-    let wait = fixed.unwrap_or(greatest.min(OFFSET_MAX)).as_micros() as u64;
-    set_commit_wait(core, wait);
-    let reachable = clocks.iter_mut().filter(|(_, clock)| clock.session.is_some());
-    let step = ClockStep::CommitWait(wait);
-    join_all(
-        reachable
-            .map(|(shard, clock)| core.timeout(TIMEOUT, request::<0>(core, shard, &mut clock.session, None, step))),
-    )
-    .await;
-    offsets.replace(clocks);
-    if least > OFFSET_MAX {
-        let message = format!("the clocks of the replica sets differ by more than {} ms", OFFSET_MAX.as_millis());
-        return Err(SqlError::new(SqlState::WARNING, message));
-    }
-    Ok(())
+        if is_one_machine {
+            set_commit_wait(core, 0);
+            return Ok(());
+        }
+        let mut clocks: BTreeMap<Arc<str>, ShardClock> =
+            shards.iter().map(|shard| (shard.clone(), known.remove(shard).unwrap_or_default())).collect();
+        join_all(clocks.iter_mut().map(|(shard, clock)| core.timeout(TIMEOUT, clock.measure(core, shard)))).await;
+        let [least, mut greatest] = widest_offset(clocks.values().filter_map(ShardClock::bounds));
+        if clocks.values().any(|clock| clock.samples.is_empty()) {
+            // An earlier leader may have measured that shard.
+            greatest = greatest.max(Duration::from_micros(commit_wait_micros(core)));
+        }
+        let fixed = core.settings.get("cairn.commit_wait")?.parse::<u64>().ok().map(Duration::from_millis);
+        let wait = fixed.unwrap_or(greatest.min(OFFSET_MAX)).as_micros() as u64;
+        set_commit_wait(core, wait);
+        let reachable = clocks.iter_mut().filter(|(_, clock)| clock.session.is_some());
+        let step = ClockStep::CommitWait(wait);
+        join_all(
+            reachable
+                .map(|(shard, clock)| core.timeout(TIMEOUT, request::<0>(core, shard, &mut clock.session, None, step))),
+        )
+        .await;
+        offsets.replace(clocks);
+        if least > OFFSET_MAX {
+            let message = format!("the clocks of the replica sets differ by more than {} ms", OFFSET_MAX.as_millis());
+            return Err(SqlError::new(SqlState::WARNING, message));
+        }
+        Ok(())
+    })
 }
 
 #[cfg(test)]

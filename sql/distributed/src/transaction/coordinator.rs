@@ -14,7 +14,9 @@ use cairn_sql_commands::ddl::apply;
 use cairn_sql_exec::auth::redact::redact;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::Client;
+use cairn_sql_exec::client_ref::ClientRef;
 use cairn_sql_exec::failure::{Failure, serialization_failure};
+use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::transaction::control;
 use cairn_sql_exec::transaction::locks::table_tag;
 use cairn_sql_exec::transaction::two_phase;
@@ -88,7 +90,7 @@ async fn commit_participants(
             }
             done?;
         }
-        return control::commit_local(backend, client).await;
+        return control::commit_local_boxed(backend, ClientRef::new(client)).await;
     }
     Box::pin(commit_in_two_phases(backend, parts, checks_reads, client)).await
 }
@@ -117,7 +119,7 @@ async fn commit_in_two_phases(
 
 /// Ends the session's own transaction after the participants have committed. An error must not look like a rollback.
 async fn end_committed(backend: &mut Backend, client: &mut impl Client) -> Result<(), SqlError> {
-    control::commit_local(backend, client).await.map_err(|mut error| {
+    control::commit_local_boxed(backend, ClientRef::new(client)).await.map_err(|mut error| {
         error.fields_mut().state = SqlState::STATEMENT_COMPLETION_UNKNOWN;
         error
     })
@@ -250,23 +252,35 @@ pub async fn wait_for_one_phase_commits(
     tables: &[Arc<Table>],
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
-    let objects = backend.database.catalog_spaces.objects;
-    let mode = backend.with_txn(|shard, txn| remote_lock_mode(shard, txn, objects, tables));
-    for (replica_set, lock) in lock_table_commands(tables, |table| backend.qualified_table_name(table)) {
-        let lock = format!("{lock} IN {} MODE", mode.keywords());
-        let wait = async |backend: &mut Backend, participant: &mut Participant| {
-            if participant.is_enlisted {
-                return Ok(deadlock::run_remote_command(backend, participant, &lock, deadline).await?);
-            }
-            let waited =
-                deadlock::run_remote_command(backend, participant, &format!("BEGIN; {lock}; COMMIT"), deadline).await;
-            // A remote session left in a failed transaction block is discarded.
-            participant.remote.in_flight |= waited.is_err();
-            Ok(waited?)
-        };
-        pool::with_participant(backend, &replica_set, true, deadline, wait).await?;
-    }
-    Ok(())
+    wait_for_one_phase_commits_future(backend, tables, deadline).await
+}
+
+#[inline(never)]
+fn wait_for_one_phase_commits_future<'a>(
+    backend: &'a mut Backend,
+    tables: &'a [Arc<Table>],
+    deadline: Option<Instant>,
+) -> BoxFuture<'a, Result<(), Failure>> {
+    Box::pin(async move {
+        let objects = backend.database.catalog_spaces.objects;
+        let mode = backend.with_txn(|shard, txn| remote_lock_mode(shard, txn, objects, tables));
+        for (replica_set, lock) in lock_table_commands(tables, |table| backend.qualified_table_name(table)) {
+            let lock = format!("{lock} IN {} MODE", mode.keywords());
+            let wait = async |backend: &mut Backend, participant: &mut Participant| {
+                if participant.is_enlisted {
+                    return Ok(deadlock::run_remote_command(backend, participant, &lock, deadline).await?);
+                }
+                let waited =
+                    deadlock::run_remote_command(backend, participant, &format!("BEGIN; {lock}; COMMIT"), deadline)
+                        .await;
+                // A remote session left in a failed transaction block is discarded.
+                participant.remote.in_flight |= waited.is_err();
+                Ok(waited?)
+            };
+            pool::with_participant(backend, &replica_set, true, deadline, wait).await?;
+        }
+        Ok(())
+    })
 }
 
 /// Returns the replica sets of these tables, each with the `LOCK TABLE` command for the tables that it stores.
@@ -306,7 +320,7 @@ pub(crate) async fn commit_with_participants(backend: &mut Backend, client: &mut
             backend.defers_durability = false;
             commit_distributed(backend, client).await
         }
-        false => control::commit_local(backend, client).await,
+        false => control::commit_local_boxed(backend, ClientRef::new(client)).await,
     };
     backend.remote_state.get_mut().end();
     done?;

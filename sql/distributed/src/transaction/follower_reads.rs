@@ -8,11 +8,13 @@ use std::time::Instant;
 
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::execute::locality::rows_moved_error;
+use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::time_travel::shards::{complete_on_follower, followed_changes};
 use cairn_sql_types::SqlError;
 use cairn_txn::Timestamp;
 
+use crate::platform::needs_shards;
 use crate::query::locking;
 use crate::state::RemoteStateExt;
 use crate::transaction::clock_steps::fix_snapshot;
@@ -29,28 +31,40 @@ pub async fn begin_statement(
     alone: bool,
     deadline: Option<Instant>,
 ) -> Result<(), SqlError> {
-    if backend.is_in_past() {
-        return Ok(());
-    }
-    let (is_per_statement, is_nested) = (locking::is_read_committed(&backend.state), backend.call_depth() > 0);
-    let local = backend.with_txn(|_, txn| txn.snapshot());
-    let state = backend.remote_state.get_mut();
-    if is_per_statement && state.snapshot().is_none_or(|snapshot| !is_nested || snapshot.time.at != local) {
-        state.abort_participants(&backend.core);
-    }
-    if !state.has_snapshot {
-        let others_follow =
-            prepared.calls_procedures() || is_nested || !is_per_statement && (!alone || backend.in_block());
-        if others_follow || backend.accesses_remote_tables(prepared) {
-            take_snapshot(backend, prepared, if others_follow { Scope::Block } else { Scope::Statement }, deadline)
-                .await?;
+    begin_statement_future(backend, prepared, alone, deadline).await
+}
+
+#[inline(never)]
+fn begin_statement_future<'a>(
+    backend: &'a mut Backend,
+    prepared: &'a Prepared,
+    alone: bool,
+    deadline: Option<Instant>,
+) -> BoxFuture<'a, Result<(), SqlError>> {
+    needs_shards(async move {
+        if backend.is_in_past() {
+            return Ok(());
         }
-    }
-    let (Some(snapshot), newest) = (backend.remote_state.get().snapshot(), backend.database.catalog()) else {
-        return Ok(());
-    };
-    let mut tables = prepared.tables().iter().filter_map(|used| newest.table(used.table));
-    if tables.all(|table| snapshot.can_read_on_followers(table)) { Ok(()) } else { Err(rows_moved_error(prepared)) }
+        let (is_per_statement, is_nested) = (locking::is_read_committed(&backend.state), backend.call_depth() > 0);
+        let local = backend.with_txn(|_, txn| txn.snapshot());
+        let state = backend.remote_state.get_mut();
+        if is_per_statement && state.snapshot().is_none_or(|snapshot| !is_nested || snapshot.time.at != local) {
+            state.abort_participants(&backend.core);
+        }
+        if !state.has_snapshot {
+            let others_follow =
+                prepared.calls_procedures() || is_nested || !is_per_statement && (!alone || backend.in_block());
+            if others_follow || backend.accesses_remote_tables(prepared) {
+                take_snapshot(backend, prepared, if others_follow { Scope::Block } else { Scope::Statement }, deadline)
+                    .await?;
+            }
+        }
+        let (Some(snapshot), newest) = (backend.remote_state.get().snapshot(), backend.database.catalog()) else {
+            return Ok(());
+        };
+        let mut tables = prepared.tables().iter().filter_map(|used| newest.table(used.table));
+        if tables.all(|table| snapshot.can_read_on_followers(table)) { Ok(()) } else { Err(rows_moved_error(prepared)) }
+    })
 }
 
 async fn take_snapshot(

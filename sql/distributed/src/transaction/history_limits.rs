@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use cairn_sql_exec::core::Core;
 use cairn_sql_exec::core::replica_sets::RemovalFlag;
+use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::time_travel::settings::{ShardLimits, shard_limits};
 use cairn_sql_types::SqlError;
 use cairn_txn::History;
@@ -30,11 +31,18 @@ pub(crate) struct SentLimits(RefCell<BTreeMap<Arc<str>, Acknowledged>>);
 
 /// Sends the limits to all shards that lack them. The catalog leader also calls this periodically.
 pub async fn share(core: &Rc<Core>) -> Result<(), SqlError> {
-    let tiers = core.remote_tiers();
-    let sent = tiers.iter().flat_map(|tier| &tier.clusters).map(|(shard, _)| send(core, shard));
-    let sent: Result<(), SqlError> = join_all(sent).await.into_iter().collect();
-    // Without limits, no query depends on the request.
-    if shard_limits(core) == ShardLimits::default() { Ok(()) } else { sent }
+    share_future(core).await
+}
+
+#[inline(never)]
+fn share_future(core: &Rc<Core>) -> BoxFuture<'_, Result<(), SqlError>> {
+    Box::pin(async move {
+        let tiers = core.remote_tiers();
+        let sent = tiers.iter().flat_map(|tier| &tier.clusters).map(|(shard, _)| send(core, shard));
+        let sent: Result<(), SqlError> = join_all(sent).await.into_iter().collect();
+        // Without limits, no query depends on the request.
+        if shard_limits(core) == ShardLimits::default() { Ok(()) } else { sent }
+    })
 }
 
 /// Turns history on for a shard that the catalog leader is about to use.

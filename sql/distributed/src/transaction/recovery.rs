@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::{Oid, decision_log};
 use cairn_sql_exec::core::Core;
+use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::transaction::in_doubt::{CLUSTER_ID_PREFIX, is_cluster_id};
 use cairn_sql_types::{SqlError, SqlState};
 use futures::future::join_all;
@@ -133,20 +134,29 @@ async fn make_first_contact(core: &Rc<Core>, replica_set: &str) -> Result<(), Sq
 /// Resolves in-doubt transactions and deletes obsolete decision rows. The catalog leader calls this periodically.
 /// Apart from occasional polling, it contacts only external replica sets, which have no resolver of their own.
 pub async fn resolve_in_doubt(core: &Rc<Core>) -> Result<(), SqlError> {
-    let mut shards = resolver::all_shards(core);
-    if core.is_read_only || (shards.is_empty() && core.in_doubt.is_empty()) {
-        return Ok(());
-    }
-    let (last_poll, now, formed) = (&core.remote_state.get().last_poll, core.instant(), core.replica_sets());
-    let since = |time| now.duration_since(time);
-    if since(core.clock_origin.0) < STARTUP_POLLING || last_poll.get().is_none_or(|last| since(last) > POLL_INTERVAL) {
-        last_poll.set(Some(now));
-    } else {
-        shards.retain(|shard| !core.services.has_shard(shard) && formed.iter().all(|set| set.name() != *shard));
-    }
-    shards.push(CATALOG_SHARD.to_owned());
-    let swept = join_all(shards.iter().map(|shard| resolve_on_set(core, shard))).await;
-    swept.into_iter().collect::<Result<(), SqlError>>().inspect_err(|_| last_poll.set(None))
+    resolve_in_doubt_future(core).await
+}
+
+#[inline(never)]
+fn resolve_in_doubt_future(core: &Rc<Core>) -> BoxFuture<'_, Result<(), SqlError>> {
+    Box::pin(async move {
+        let mut shards = resolver::all_shards(core);
+        if core.is_read_only || (shards.is_empty() && core.in_doubt.is_empty()) {
+            return Ok(());
+        }
+        let (last_poll, now, formed) = (&core.remote_state.get().last_poll, core.instant(), core.replica_sets());
+        let since = |time| now.duration_since(time);
+        if since(core.clock_origin.0) < STARTUP_POLLING
+            || last_poll.get().is_none_or(|last| since(last) > POLL_INTERVAL)
+        {
+            last_poll.set(Some(now));
+        } else {
+            shards.retain(|shard| !core.services.has_shard(shard) && formed.iter().all(|set| set.name() != *shard));
+        }
+        shards.push(CATALOG_SHARD.to_owned());
+        let swept = join_all(shards.iter().map(|shard| resolve_on_set(core, shard))).await;
+        swept.into_iter().collect::<Result<(), SqlError>>().inspect_err(|_| last_poll.set(None))
+    })
 }
 
 async fn resolve_on_set(core: &Rc<Core>, replica_set: &str) -> Result<(), SqlError> {

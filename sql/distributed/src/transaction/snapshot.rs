@@ -26,6 +26,7 @@ use cairn_sql_exec::execute::locality::rows_moved_error;
 use cairn_sql_exec::execute::modify;
 use cairn_sql_exec::execute::statements::is_plain_read;
 use cairn_sql_exec::failure::{Failure, serialization_failure};
+use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate::is_plan_current;
 use cairn_sql_exec::transaction::state::TransactionState;
@@ -40,6 +41,7 @@ use crate::commit::messages::CATALOG_SHARD;
 use crate::dml::batches;
 use crate::participant::pool::{self, DistributedState, Participant};
 use crate::participant::setup::Step;
+use crate::platform::needs_shards;
 use crate::query::compiled::{Compiled, choose_shard, compiled};
 use crate::query::locking;
 use crate::schema::{extensions, set_engine};
@@ -227,45 +229,48 @@ pub async fn begin_distributed_read(
 /// Locks the move cursors of a write that is about to take its transaction's snapshot, and then takes it. In the other
 /// order, the write would fail whenever it had to wait for a step of the rebalancer.
 #[doc(hidden)]
-pub async fn lock_cursors_first(
-    backend: &mut Backend,
-    prepared: &Prepared,
-    params: &[Datum],
+#[inline(never)]
+pub fn lock_cursors_first<'a>(
+    backend: &'a mut Backend,
+    prepared: &'a Prepared,
+    params: &'a [Datum],
     deadline: Option<Instant>,
-) -> Result<(), Failure> {
-    let state = backend.remote_state.get();
-    if state.has_snapshot
-        || state.has_participants()
-        || state.imported_snapshot.is_some()
-        || !needs_distributed_snapshot(state, &backend.state)
-        || !move_cursors::changes_or_locks(prepared)
-        || !is_one_process(&backend.core) && backend.settings.get(SINGLE_SHARD_SETTING)? == "on"
-    {
-        return Ok(());
-    }
-    let opened = async {
-        move_cursors::lock_for_statement(backend, prepared, params, deadline).await?;
-        // The keys of new rows are not known yet, unless the statement has a compiled route.
-        if let Some(Statement::Insert(insert)) = prepared.statement()
-            && choose_shard(backend, prepared, params).is_none()
+) -> BoxFuture<'a, Result<(), Failure>> {
+    needs_shards(async move {
+        let state = backend.remote_state.get();
+        if state.has_snapshot
+            || state.has_participants()
+            || state.imported_snapshot.is_some()
+            || !needs_distributed_snapshot(state, &backend.state)
+            || !move_cursors::changes_or_locks(prepared)
+            || !is_one_process(&backend.core) && backend.settings.get(SINGLE_SHARD_SETTING)? == "on"
         {
-            move_cursors::lock_all(backend, &insert.table, deadline).await?;
+            return Ok(());
         }
-        open_distributed_snapshot(backend, deadline).await
-    };
-    let mut done = opened.await;
-    let state = backend.remote_state.get_mut();
-    let mut participants = std::mem::take(&mut state.participants);
-    for participant in participants.iter_mut().filter(|own| own.is_enlisted) {
-        done = done.and_then(|()| Ok(state.use_shard(&participant.replica_set)?));
-        state.send_snapshot(participant);
-    }
-    state.participants = participants;
-    if done.is_err() {
-        // After ROLLBACK TO, no participant may continue without the snapshot.
-        state.release_sessions(&backend.core);
-    }
-    done
+        let opened = async {
+            move_cursors::lock_for_statement(backend, prepared, params, deadline).await?;
+            // The keys of new rows are not known yet, unless the statement has a compiled route.
+            if let Some(Statement::Insert(insert)) = prepared.statement()
+                && choose_shard(backend, prepared, params).is_none()
+            {
+                move_cursors::lock_all(backend, &insert.table, deadline).await?;
+            }
+            open_distributed_snapshot(backend, deadline).await
+        };
+        let mut done = opened.await;
+        let state = backend.remote_state.get_mut();
+        let mut participants = std::mem::take(&mut state.participants);
+        for participant in participants.iter_mut().filter(|own| own.is_enlisted) {
+            done = done.and_then(|()| Ok(state.use_shard(&participant.replica_set)?));
+            state.send_snapshot(participant);
+        }
+        state.participants = participants;
+        if done.is_err() {
+            // After ROLLBACK TO, no participant may continue without the snapshot.
+            state.release_sessions(&backend.core);
+        }
+        done
+    })
 }
 
 /// Returns whether the only statement of a transaction that needs a snapshot may leave that to its shard. If it needs

@@ -17,6 +17,7 @@ use crate::execute::stages::statement_fragment;
 use crate::execute::statements::Completed;
 use crate::execute::{modify, select};
 use crate::failure::Failure;
+use crate::layers::BoxFuture;
 use crate::plan::prepared::Prepared;
 use crate::plan::revalidate::is_plan_current;
 use crate::transaction::locks::{lock_statement_tables, table_tag};
@@ -58,25 +59,39 @@ pub async fn try_complete(
     params: &[Datum],
     deadline: Option<Instant>,
 ) -> Result<Option<Completed>, Failure> {
-    let (statement, tag, mut query) = match prepared.statement() {
-        Some(own @ Statement::Update(update)) => (own, "UPDATE", update.key_query().query),
-        Some(own @ Statement::Delete(delete)) => (own, "DELETE", delete.key_query().query),
-        _ => return Ok(None),
-    };
-    backend.check_tables_writable(command_name(statement), prepared.tables())?;
-    query.limit = Some(Expr::Const(Datum::Int8(1), Type::plain(TypeId::INT8)));
-    let probe = statement_fragment(prepared, Statement::Query(Box::new(query)))?.without_foreign_key_tables();
-    let probe = lock_statement_tables(backend, Rc::new(probe), deadline).await?;
-    backend.remote.begin_distributed_read(backend, &probe, false, deadline).await?;
-    // A write does not read through the view of a STABLE routine, as the query would.
-    if is_plan_current(backend, prepared)
-        && backend.statement.scratch.view.is_none()
-        && select::collect_on_core(backend, &probe, params, deadline).await?.is_some_and(|found| found.rows.is_empty())
-    {
-        return modify::check_constant_errors(backend, prepared, params, Ok(Completed::rows(tag, 0))).map(Some);
-    }
-    backend.restart_statement()?;
-    Ok(None)
+    try_complete_future(backend, prepared, params, deadline).await
+}
+
+#[inline(never)]
+fn try_complete_future<'a>(
+    backend: &'a mut Backend,
+    prepared: &'a Prepared,
+    params: &'a [Datum],
+    deadline: Option<Instant>,
+) -> BoxFuture<'a, Result<Option<Completed>, Failure>> {
+    Box::pin(async move {
+        let (statement, tag, mut query) = match prepared.statement() {
+            Some(own @ Statement::Update(update)) => (own, "UPDATE", update.key_query().query),
+            Some(own @ Statement::Delete(delete)) => (own, "DELETE", delete.key_query().query),
+            _ => return Ok(None),
+        };
+        backend.check_tables_writable(command_name(statement), prepared.tables())?;
+        query.limit = Some(Expr::Const(Datum::Int8(1), Type::plain(TypeId::INT8)));
+        let probe = statement_fragment(prepared, Statement::Query(Box::new(query)))?.without_foreign_key_tables();
+        let probe = lock_statement_tables(backend, Rc::new(probe), deadline).await?;
+        backend.remote.begin_distributed_read(backend, &probe, false, deadline).await?;
+        // A write does not read through the view of a STABLE routine, as the query would.
+        if is_plan_current(backend, prepared)
+            && backend.statement.scratch.view.is_none()
+            && select::collect_on_core(backend, &probe, params, deadline)
+                .await?
+                .is_some_and(|found| found.rows.is_empty())
+        {
+            return modify::check_constant_errors(backend, prepared, params, Ok(Completed::rows(tag, 0))).map(Some);
+        }
+        backend.restart_statement()?;
+        Ok(None)
+    })
 }
 
 /// Releases the referencing tables of a statement that has changed no row, unless it has taken later locks.

@@ -13,6 +13,7 @@ use crate::backend::Backend;
 use crate::client::Client;
 use crate::execute::{nested_calls, offload};
 use crate::failure::{Failure, txn_error};
+use crate::layers::BoxFuture;
 use crate::quota;
 use crate::transaction::{locks, timestamps};
 
@@ -98,38 +99,45 @@ impl Backend {
 
     /// Resolves the condition that stopped a statement. The caller must roll back its partial work.
     pub async fn resolve_stop(&mut self, stop: Stop, deadline: Option<Instant>) -> Result<(), Failure> {
-        if matches!(stop, Stop::Wait(_) | Stop::Restart) {
-            self.statistics.flag(CallFlag::Retried);
-        }
-        match stop {
-            Stop::Wait(ticket) => locks::wait_for_lock(self, ticket, deadline).await?,
-            Stop::Fetch(task) if let Some(part) = task.awaited_part() => {
-                Box::pin(timestamps::await_part(self, part, deadline)).await?
+        self.resolve_stop_future(stop, deadline).await
+    }
+
+    #[inline(never)]
+    fn resolve_stop_future(&mut self, stop: Stop, deadline: Option<Instant>) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move {
+            if matches!(stop, Stop::Wait(_) | Stop::Restart) {
+                self.statistics.flag(CallFlag::Retried);
             }
-            Stop::Fetch(task) => {
-                let fetch = self.core.services.fetch(*task);
-                self.interruptible(deadline, fetch).await?.map_err(|error| txn_error(error.into()))?;
-            }
-            Stop::Busy(_) => {
-                let core = self.core.clone();
-                core.services.kick();
-                self.interruptible(deadline, core.waits.progress()).await?;
-            }
-            Stop::Restart | Stop::Pause => {}
-            Stop::Aside => {
-                if !Box::pin(nested_calls::run_pending_nested_call(self, deadline)).await? {
-                    offload::run_offloaded_call(self, deadline).await?;
+            match stop {
+                Stop::Wait(ticket) => locks::wait_for_lock(self, ticket, deadline).await?,
+                Stop::Fetch(task) if let Some(part) = task.awaited_part() => {
+                    Box::pin(timestamps::await_part(self, part, deadline)).await?
                 }
+                Stop::Fetch(task) => {
+                    let fetch = self.core.services.fetch(*task);
+                    self.interruptible(deadline, fetch).await?.map_err(|error| txn_error(error.into()))?;
+                }
+                Stop::Busy(_) => {
+                    let core = self.core.clone();
+                    core.services.kick();
+                    self.interruptible(deadline, core.waits.progress()).await?;
+                }
+                Stop::Restart | Stop::Pause => {}
+                Stop::Aside => {
+                    if !Box::pin(nested_calls::run_pending_nested_call(self, deadline)).await? {
+                        offload::run_offloaded_call(self, deadline).await?;
+                    }
+                }
+                Stop::Escalate | Stop::Slow => {
+                    return Err(SqlError::internal("unexpected escalation of a statement").into());
+                }
+                Stop::Error(error) => return Err(error.into()),
             }
-            Stop::Escalate | Stop::Slow => {
-                return Err(SqlError::internal("unexpected escalation of a statement").into());
+            if self.cancel.is_raised() {
+                return Err(self.cancel.error().into());
             }
-            Stop::Error(error) => return Err(error.into()),
-        }
-        if self.cancel.is_raised() {
-            return Err(self.cancel.error().into());
-        }
-        Ok(())
+            Ok(())
+        })
     }
 }
 

@@ -18,6 +18,7 @@ use cairn_sql_types::{Datum, SqlError, footprint, guard};
 use crate::backend::Backend;
 use crate::execute::nested_calls::NestedCallLog;
 use crate::functions::host::PoolHost;
+use crate::layers::BoxFuture;
 use crate::lease::sequence_ranges;
 use crate::plugins::InlineCall;
 use crate::transaction::notify;
@@ -94,26 +95,29 @@ pub(crate) enum OffloadPolicy<'a> {
 
 /// Runs the call that suspended the statement on the worker pool, and caches its result. A `nextval` only needs
 /// a new range.
-pub(crate) async fn run_offloaded_call(backend: &Backend, deadline: Option<Instant>) -> Result<(), SqlError> {
-    let awaited = backend.connection.sequences.borrow_mut().awaited.take();
-    if let Some(sequence) = awaited {
-        let refill =
-            Box::pin(sequence_ranges::refill(&backend.core, backend.database.oid, &backend.settings, &sequence));
-        backend.interruptible(deadline, refill).await??;
-        backend.connection.sequences.borrow_mut().refilled.push(sequence.oid);
-        return Ok(());
-    }
-    let call = backend
-        .offloaded
-        .pending
-        .take()
-        .ok_or_else(|| SqlError::internal("statement was suspended without an offloaded call"))?;
-    let offloaded = call.clone();
-    let result = run_on_pool(backend, deadline, move |context| offloaded.run(context)).await?;
-    let mut charge = MemoryCharge::default();
-    backend.charge_memory(&mut charge, result.as_ref().map_or(0, footprint::of))?;
-    backend.offloaded.results.borrow_mut().push((call, result, charge, false));
-    Ok(())
+#[inline(never)]
+pub(crate) fn run_offloaded_call(backend: &Backend, deadline: Option<Instant>) -> BoxFuture<'_, Result<(), SqlError>> {
+    Box::pin(async move {
+        let awaited = backend.connection.sequences.borrow_mut().awaited.take();
+        if let Some(sequence) = awaited {
+            let refill =
+                Box::pin(sequence_ranges::refill(&backend.core, backend.database.oid, &backend.settings, &sequence));
+            backend.interruptible(deadline, refill).await??;
+            backend.connection.sequences.borrow_mut().refilled.push(sequence.oid);
+            return Ok(());
+        }
+        let call = backend
+            .offloaded
+            .pending
+            .take()
+            .ok_or_else(|| SqlError::internal("statement was suspended without an offloaded call"))?;
+        let offloaded = call.clone();
+        let result = run_on_pool(backend, deadline, move |context| offloaded.run(context)).await?;
+        let mut charge = MemoryCharge::default();
+        backend.charge_memory(&mut charge, result.as_ref().map_or(0, footprint::of))?;
+        backend.offloaded.results.borrow_mut().push((call, result, charge, false));
+        Ok(())
+    })
 }
 
 /// Runs `work` on a pool thread, with read-only copies of the current catalog and settings. A cancel request or the

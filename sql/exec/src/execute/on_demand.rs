@@ -188,7 +188,7 @@ pub async fn declare(
         prepared = backend.remote.gather_remote_rows(backend, prepared, params, deadline).await?;
     }
     let Ok(plan) = prepare::short_plan(backend, &prepared, false) else { return Ok(None) };
-    Box::pin(lock_query_partitions(backend, (Some(query), whole), params, None, deadline)).await?;
+    lock_query_partitions(backend, (Some(query), whole), params, None, deadline).await?;
     // A cursor that only reads must not see later commits, so a serializable transaction keeps its snapshot.
     let pin = plan.is_read_only().then(|| SnapshotPin::of_transaction(backend));
     let source = RowSource::OnDemand(Box::new(OnDemandQuery::open(backend, prepared, plan, params)));

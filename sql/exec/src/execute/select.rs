@@ -33,6 +33,7 @@ use crate::execute::{interrupts, remote_views};
 use crate::failure::{Failure, txn_error};
 use crate::functions::host::PoolHost;
 use crate::functions::set_config::SharedSettingChanges;
+use crate::layers::BoxFuture;
 use crate::plan::prepared::Prepared;
 use crate::transaction::partition_locks::lock_query_partitions;
 use crate::transaction::{locks, notify, timestamps};
@@ -116,7 +117,7 @@ pub async fn run_query(
     backend.consecutive_reads = 0;
     prepared = locks::lock_local_tables(backend, prepared, deadline).await?;
     if let Some(query) = prepared.query().filter(|_| !prepared.is_fragment)
-        && Box::pin(lock_query_partitions(backend, (Some(query), &*prepared), params, None, deadline)).await?
+        && lock_query_partitions(backend, (Some(query), &*prepared), params, None, deadline).await?
     {
         backend.restart_statement()?;
     }
@@ -162,29 +163,32 @@ pub(crate) async fn collect_on_core(
 }
 
 /// Runs a query on the analytics pool for the suspended execution, in that execution's view.
-pub(crate) async fn collect_external(
-    backend: &mut Backend,
-    query: &Arc<Query>,
-    prepared: &Prepared,
-    params: &[Datum],
+#[inline(never)]
+pub(crate) fn collect_external<'a>(
+    backend: &'a mut Backend,
+    query: &'a Arc<Query>,
+    prepared: &'a Prepared,
+    params: &'a [Datum],
     deadline: Option<Instant>,
-) -> Result<Vec<Vec<Datum>>, Failure> {
-    let cached = prepared.external.borrow().iter().find(|(known, _)| Arc::ptr_eq(known, query)).cloned();
-    let planned = match cached {
-        Some((_, planned)) => planned,
-        None => {
-            let planning =
-                backend.core.analytics.prepare(Arc::new(with_pushed_conditions(query)), prepared.params().to_vec());
-            let planned = backend.interruptible(deadline, planning).await??;
-            prepared.external.borrow_mut().push((query.clone(), planned.clone()));
-            planned
-        }
-    };
-    let view = backend.statement.scratch.execution.as_ref().map(|execution| execution.view());
-    Box::pin(lock_query_partitions(backend, (Some(&**query), prepared), params, view, deadline)).await?;
-    let start = run_plan(planned, backend.memory_quota());
-    let running = start_on_pool(backend, start, view, prepared, params, deadline).await?;
-    Ok(collect_rows(backend, running, deadline).await?.rows.into())
+) -> BoxFuture<'a, Result<Vec<Vec<Datum>>, Failure>> {
+    Box::pin(async move {
+        let cached = prepared.external.borrow().iter().find(|(known, _)| Arc::ptr_eq(known, query)).cloned();
+        let planned = match cached {
+            Some((_, planned)) => planned,
+            None => {
+                let planning =
+                    backend.core.analytics.prepare(Arc::new(with_pushed_conditions(query)), prepared.params().to_vec());
+                let planned = backend.interruptible(deadline, planning).await??;
+                prepared.external.borrow_mut().push((query.clone(), planned.clone()));
+                planned
+            }
+        };
+        let view = backend.statement.scratch.execution.as_ref().map(|execution| execution.view());
+        lock_query_partitions(backend, (Some(&**query), prepared), params, view, deadline).await?;
+        let start = run_plan(planned, backend.memory_quota());
+        let running = start_on_pool(backend, Box::new(start), view, prepared, params, deadline).await?;
+        Ok(collect_rows(backend, running, deadline).await?.rows.into())
+    })
 }
 
 /// Starts a query on the analytics pool, after planning it and waiting for the engines to apply its snapshot.
@@ -207,28 +211,41 @@ pub async fn start_query(
     params: &[Datum],
     deadline: Option<Instant>,
 ) -> Result<RunningQuery, Failure> {
-    let core = backend.core.clone();
-    let cached = prepared.analytics.borrow().clone();
-    let planned = match cached {
-        Some(planned) => planned,
-        None => {
-            let quota = backend.memory_quota().if_limited();
-            let planning = core.analytics.prepare_with_quota(
-                Arc::new(with_pushed_conditions(query)),
-                prepared.params().to_vec(),
-                quota,
-            );
-            match backend.interruptible(deadline, planning).await? {
-                Ok(planned) => prepared.analytics.borrow_mut().insert(planned).clone(),
-                Err(refusal) => {
-                    Box::pin(plan_over_short_rows(backend, query, prepared, params, deadline, refusal)).await?
+    start_query_future(backend, query, prepared, params, deadline).await
+}
+
+#[inline(never)]
+fn start_query_future<'a>(
+    backend: &'a mut Backend,
+    query: &'a Query,
+    prepared: &'a Prepared,
+    params: &'a [Datum],
+    deadline: Option<Instant>,
+) -> BoxFuture<'a, Result<RunningQuery, Failure>> {
+    Box::pin(async move {
+        let core = backend.core.clone();
+        let cached = prepared.analytics.borrow().clone();
+        let planned = match cached {
+            Some(planned) => planned,
+            None => {
+                let quota = backend.memory_quota().if_limited();
+                let planning = core.analytics.prepare_with_quota(
+                    Arc::new(with_pushed_conditions(query)),
+                    prepared.params().to_vec(),
+                    quota,
+                );
+                match backend.interruptible(deadline, planning).await? {
+                    Ok(planned) => prepared.analytics.borrow_mut().insert(planned).clone(),
+                    Err(refusal) => {
+                        Box::pin(plan_over_short_rows(backend, query, prepared, params, deadline, refusal)).await?
+                    }
                 }
             }
-        }
-    };
-    let start = run_plan(planned, backend.memory_quota());
-    Box::pin(lock_query_partitions(backend, (Some(query), prepared), params, None, deadline)).await?;
-    start_on_pool(backend, start, None, prepared, params, deadline).await
+        };
+        let start = run_plan(planned, backend.memory_quota());
+        lock_query_partitions(backend, (Some(query), prepared), params, None, deadline).await?;
+        start_on_pool(backend, Box::new(start), None, prepared, params, deadline).await
+    })
 }
 
 /// Runs a query that the analytics executor has refused on the short executor, and plans a query over its rows.
@@ -255,79 +272,84 @@ fn run_plan(planned: Arc<PreparedQuery>, quota: MemoryQuota) -> impl FnOnce(&Ana
     move |analytics, input| analytics.run_with_quota(&planned, input, Some(quota))
 }
 
+type StartQuery<'a> = Box<dyn FnOnce(&Analytics, Input) -> Rows + 'a>;
+
 /// Calls `start` with a snapshot of the statement's tables, once the engines have applied it. `view` defaults to that of
 /// the running statement.
 #[doc(hidden)]
-pub async fn start_on_pool(
-    backend: &mut Backend,
-    start: impl FnOnce(&Analytics, Input) -> Rows,
+#[inline(never)]
+pub fn start_on_pool<'a>(
+    backend: &'a mut Backend,
+    start: StartQuery<'a>,
     view: Option<ReadView>,
-    prepared: &Prepared,
-    params: &[Datum],
+    prepared: &'a Prepared,
+    params: &'a [Datum],
     deadline: Option<Instant>,
-) -> Result<RunningQuery, Failure> {
-    if prepared.bound.as_ref().is_some_and(|bound| bound.flags.clusters) {
-        Box::pin(activity::fetch_replica_set_status(backend, deadline)).await?;
-    }
-    let view = view.or(backend.statement.scratch.view);
-    Box::pin(timestamps::await_parts_on_tables(backend, prepared, view, deadline)).await?;
-    activity::take_activity_snapshot(backend, prepared);
-    let (core, catalog) = (backend.core.clone(), backend.catalog());
-    let mut facts = backend.session_facts(&catalog).get().clone();
-    if prepared.bound.as_ref().is_some_and(|bound| bound.flags.sequences) {
-        crate::lease::sequence_ranges::settle(&core);
-        Arc::make_mut(&mut facts).positions = core.sequences.borrow().counts();
-    }
-    let spaces = timestamps::spaces_of(&catalog, prepared);
-    let active = backend.state.active().expect("a transaction is running");
-    active.txn.set_view(view);
-    active.txn.see_parts(true);
-    let frozen = core.with_shard(|shard| shard.frozen(&active.txn, &spaces));
-    active.txn.see_parts(false);
-    active.txn.set_view(None);
-    let frozen = frozen.map_err(txn_error)?;
-    if frozen.ready != LogIndex::ZERO && !core.with_shard(|shard| shard.is_applied(frozen.ready)) {
-        interrupts::wait_applied(backend, frozen.ready, &spaces, deadline).await?;
-    }
-    let view = frozen.view;
-    let catalog = without_later_partitions(&catalog, view.at()).map_or(catalog, |mut earlier| {
-        earlier.renew_version();
-        Arc::new(earlier)
-    });
-    let reads = view.read_log().clone();
-    let cancel = Arc::new(AtomicBool::new(false));
-    let set_config = Arc::default();
-    let awaited = Arc::new(());
-    let statement = (backend.process, backend.settings.decoded().eval.statement_start);
-    let host = PoolHost {
-        awaited: Arc::downgrade(&awaited),
-        deadline: None,
-        catalog: catalog.clone(),
-        facts: facts.clone(),
-        positions: facts.positions.clone(),
-        side_effects: backend.side_effects.clone(),
-        ids: crate::transaction::ids::results_for_pool(&core, statement, backend.transaction_modes(), prepared),
-        channels: notify::listening_channels(backend),
-        prepared: backend.core.prepared.clone(),
-        clock: core.now(),
-        seed: core.next_random().into(),
-        set_config: Arc::clone(&set_config),
-        domains: core.domains.clone(),
-        memory: backend.memory_quota(),
-    };
-    let input = Input {
-        view,
-        catalog,
-        params: params.to_vec(),
-        settings: backend.settings.decoded().eval.clone(),
-        host: Arc::new(host),
-        facts,
-        parallel: backend.settings.decoded().parallel(),
-        measured: prepared.measured.clone(),
-        cancel,
-    };
-    let rows = start(&core.analytics, input);
-    Ok(RunningQuery { rows, reads, set_config, _awaited: awaited })
+) -> BoxFuture<'a, Result<RunningQuery, Failure>> {
+    Box::pin(async move {
+        if prepared.bound.as_ref().is_some_and(|bound| bound.flags.clusters) {
+            Box::pin(activity::fetch_replica_set_status(backend, deadline)).await?;
+        }
+        let view = view.or(backend.statement.scratch.view);
+        Box::pin(timestamps::await_parts_on_tables(backend, prepared, view, deadline)).await?;
+        activity::take_activity_snapshot(backend, prepared);
+        let (core, catalog) = (backend.core.clone(), backend.catalog());
+        let mut facts = backend.session_facts(&catalog).get().clone();
+        if prepared.bound.as_ref().is_some_and(|bound| bound.flags.sequences) {
+            crate::lease::sequence_ranges::settle(&core);
+            Arc::make_mut(&mut facts).positions = core.sequences.borrow().counts();
+        }
+        let spaces = timestamps::spaces_of(&catalog, prepared);
+        let active = backend.state.active().expect("a transaction is running");
+        active.txn.set_view(view);
+        active.txn.see_parts(true);
+        let frozen = core.with_shard(|shard| shard.frozen(&active.txn, &spaces));
+        active.txn.see_parts(false);
+        active.txn.set_view(None);
+        let frozen = frozen.map_err(txn_error)?;
+        if frozen.ready != LogIndex::ZERO && !core.with_shard(|shard| shard.is_applied(frozen.ready)) {
+            interrupts::wait_applied(backend, frozen.ready, &spaces, deadline).await?;
+        }
+        let view = frozen.view;
+        let catalog = without_later_partitions(&catalog, view.at()).map_or(catalog, |mut earlier| {
+            earlier.renew_version();
+            Arc::new(earlier)
+        });
+        let reads = view.read_log().clone();
+        let cancel = Arc::new(AtomicBool::new(false));
+        let set_config = Arc::default();
+        let awaited = Arc::new(());
+        let statement = (backend.process, backend.settings.decoded().eval.statement_start);
+        let host = PoolHost {
+            awaited: Arc::downgrade(&awaited),
+            deadline: None,
+            catalog: catalog.clone(),
+            facts: facts.clone(),
+            positions: facts.positions.clone(),
+            side_effects: backend.side_effects.clone(),
+            ids: crate::transaction::ids::results_for_pool(&core, statement, backend.transaction_modes(), prepared),
+            channels: notify::listening_channels(backend),
+            prepared: backend.core.prepared.clone(),
+            clock: core.now(),
+            seed: core.next_random().into(),
+            set_config: Arc::clone(&set_config),
+            domains: core.domains.clone(),
+            memory: backend.memory_quota(),
+        };
+        let input = Input {
+            view,
+            catalog,
+            params: params.to_vec(),
+            settings: backend.settings.decoded().eval.clone(),
+            host: Arc::new(host),
+            facts,
+            parallel: backend.settings.decoded().parallel(),
+            measured: prepared.measured.clone(),
+            cancel,
+        };
+        let rows = start(&core.analytics, input);
+        Ok(RunningQuery { rows, reads, set_config, _awaited: awaited })
+    })
 }
 
 /// Sends a running query's rows to the client.

@@ -18,6 +18,7 @@ use crate::execute::locality;
 use crate::execute::select::{self, RunningQuery};
 use crate::execute::suspended::PendingRows;
 use crate::failure::Failure;
+use crate::layers::BoxFuture;
 use crate::plan::prepare;
 use crate::plan::prepared::Prepared;
 
@@ -56,15 +57,28 @@ pub async fn materialize_staged_query(
     params: &[Datum],
     deadline: Option<Instant>,
 ) -> Result<Option<Prepared>, Failure> {
-    if !prepared.locks() && !prepared.has_side_effects() {
-        return Ok(None);
-    }
-    select::check_locking_allowed(backend, prepared)?;
-    let inner = statement_fragment(prepared, Statement::Query(Box::new(query.clone())))?;
-    let inner = run_stages_and_locks(backend, Rc::new(inner), params, deadline).await?;
-    let rows = select::collect_query(backend, &inner, params, deadline).await?.rows.into();
-    let rows = Query::of_rows(query.columns.clone(), rows);
-    Ok(Some(statement_fragment(prepared, Statement::Query(Box::new(rows)))?))
+    materialize_staged_query_future(backend, query, prepared, params, deadline).await
+}
+
+#[inline(never)]
+fn materialize_staged_query_future<'a>(
+    backend: &'a mut Backend,
+    query: &'a Query,
+    prepared: &'a Prepared,
+    params: &'a [Datum],
+    deadline: Option<Instant>,
+) -> BoxFuture<'a, Result<Option<Prepared>, Failure>> {
+    Box::pin(async move {
+        if !prepared.locks() && !prepared.has_side_effects() {
+            return Ok(None);
+        }
+        select::check_locking_allowed(backend, prepared)?;
+        let inner = statement_fragment(prepared, Statement::Query(Box::new(query.clone())))?;
+        let inner = run_stages_and_locks(backend, Rc::new(inner), params, deadline).await?;
+        let rows = select::collect_query(backend, &inner, params, deadline).await?.rows.into();
+        let rows = Query::of_rows(query.columns.clone(), rows);
+        Ok(Some(statement_fragment(prepared, Statement::Query(Box::new(rows)))?))
+    })
 }
 
 /// Starts the query of a cursor or of COPY, after fetching any remote rows and running any stages.
@@ -309,11 +323,24 @@ pub async fn run_distributed_query(
     params: &[Datum],
     deadline: Option<Instant>,
 ) -> Result<Vec<Vec<Datum>>, Failure> {
-    let mut query = Rc::new(statement_fragment(whole, Statement::Query(Box::new(query)))?);
-    if backend.accesses_remote_tables(&query) {
-        query = backend.remote.gather_remote_rows(backend, query, params, deadline).await?;
-    }
-    let rows = select::collect_query(backend, &query, params, deadline).await?.rows.into();
-    backend.offloaded.clear();
-    Ok(rows)
+    run_distributed_query_future(backend, query, whole, params, deadline).await
+}
+
+#[inline(never)]
+fn run_distributed_query_future<'a>(
+    backend: &'a mut Backend,
+    query: Query,
+    whole: &'a Prepared,
+    params: &'a [Datum],
+    deadline: Option<Instant>,
+) -> BoxFuture<'a, Result<Vec<Vec<Datum>>, Failure>> {
+    Box::pin(async move {
+        let mut query = Rc::new(statement_fragment(whole, Statement::Query(Box::new(query)))?);
+        if backend.accesses_remote_tables(&query) {
+            query = backend.remote.gather_remote_rows(backend, query, params, deadline).await?;
+        }
+        let rows = select::collect_query(backend, &query, params, deadline).await?.rows.into();
+        backend.offloaded.clear();
+        Ok(rows)
+    })
 }

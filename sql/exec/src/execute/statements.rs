@@ -190,7 +190,7 @@ impl Backend {
         self.connection.sequences.borrow_mut().keep_allocations();
         control::flush_sequences(self)?;
         if std::mem::take(&mut self.connection.sequences.get_mut().must_revoke) {
-            drop(Box::pin(crate::lease::revoke_caches(self)).await?);
+            drop(crate::lease::revoke_caches(self).await?);
         }
         if self.settings.decoded().captured_tables.is_some() {
             self.remote.report_captured_changes(self, deadline, ClientRef::new(client)).await?;

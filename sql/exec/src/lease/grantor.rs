@@ -17,6 +17,7 @@ use crate::backend::Backend;
 use crate::client::Client;
 use crate::client_ref::ClientRef;
 use crate::core::Core;
+use crate::layers::BoxFuture;
 use crate::lease::cache::CatalogCache;
 use crate::lease::fence::Fences;
 use crate::lease::image::{self, CatalogImage};
@@ -239,14 +240,21 @@ impl Drop for Revocation {
 
 /// Revokes the catalog caches of all coordinators. None of them starts a statement until the result is dropped.
 pub async fn revoke_caches(backend: &Backend) -> Result<Revocation, SqlError> {
-    let revoke = async {
-        wait_out_silent_holders(&backend.core).await;
-        begin_revocation(&backend.core);
-        let revocation = Revocation(backend.core.clone());
-        wait_for_holders(&backend.core).await;
-        revocation
-    };
-    within_lock_timeout(backend, backend.statement_deadline(), revoke).await
+    revoke_caches_future(backend).await
+}
+
+#[inline(never)]
+fn revoke_caches_future(backend: &Backend) -> BoxFuture<'_, Result<Revocation, SqlError>> {
+    Box::pin(async move {
+        let revoke = async {
+            wait_out_silent_holders(&backend.core).await;
+            begin_revocation(&backend.core);
+            let revocation = Revocation(backend.core.clone());
+            wait_for_holders(&backend.core).await;
+            revocation
+        };
+        within_lock_timeout(backend, backend.statement_deadline(), revoke).await
+    })
 }
 
 /// Commits a transaction that has changed the catalog, while the caches are revoked.

@@ -18,6 +18,7 @@ use cairn_sql_types::{SqlError, TypeId};
 use crate::auth::parameters;
 use crate::backend::Backend;
 use crate::execute::offload;
+use crate::layers::BoxFuture;
 use crate::plan::prepare;
 use crate::plan::prepared::{Prepared, must_run_on_core};
 use crate::transaction::in_doubt;
@@ -40,9 +41,20 @@ pub async fn prepare_async(backend: &mut Backend, text: &str, types: &[TypeId]) 
 
 /// Parses and binds a single statement on the worker pool.
 pub async fn prepare_on_pool(backend: &Backend, text: &str, types: &[TypeId]) -> Result<Rc<Prepared>, SqlError> {
-    let statements = parse_on_pool(backend, text).await?;
-    let statement = statements.first().ok_or_else(|| SqlError::internal("text contains no statement"))?;
-    bind_on_pool(backend, statement, prepare::parameters(types), false).await
+    prepare_on_pool_future(backend, text, types).await
+}
+
+#[inline(never)]
+fn prepare_on_pool_future<'a>(
+    backend: &'a Backend,
+    text: &'a str,
+    types: &'a [TypeId],
+) -> BoxFuture<'a, Result<Rc<Prepared>, SqlError>> {
+    Box::pin(async move {
+        let statements = parse_on_pool(backend, text).await?;
+        let statement = statements.first().ok_or_else(|| SqlError::internal("text contains no statement"))?;
+        bind_on_pool(backend, statement, prepare::parameters(types), false).await
+    })
 }
 
 /// Parses a text on the worker pool.

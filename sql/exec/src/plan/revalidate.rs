@@ -25,7 +25,7 @@ const REVALIDATE: &str = "RevalidateCachedQuery";
 pub async fn rebind(backend: &mut Backend, prepared: &Prepared) -> Result<Rc<Prepared>, SqlError> {
     let again = match prepare::prepare_again(backend, prepared) {
         Err(error) if is_offloaded(&error) => {
-            Box::pin(pool_bind::prepare_on_pool(backend, &prepared.text, &params_of(prepared))).await?
+            pool_bind::prepare_on_pool(backend, &prepared.text, &params_of(prepared)).await?
         }
         // The error would refer to the parameterized text, which the client did not write.
         Err(_) if prepared.parameterized.is_some() => return Err(result_type_changed_error()),

@@ -24,8 +24,10 @@ pub(crate) use self::retention::{CoreHistory, history_row};
 pub(crate) use self::snapshot::{check_past_statement, check_past_table};
 use crate::backend::Backend;
 use crate::client::Client;
+use crate::client_ref::ClientRef;
 use crate::execute::statements::{Completed, ResultOptions};
 use crate::failure::Failure;
+use crate::layers::BoxFuture;
 use crate::plan::prepared::Prepared;
 use crate::transaction::state::TransactionState;
 
@@ -38,24 +40,40 @@ pub async fn run_time_travel(
     options: ResultOptions<'_>,
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
-    if backend.call_depth() > 0 {
-        return Err(SqlError::unsupported("time travel in a routine").into());
-    }
-    match command {
-        TimeTravel::Statement(statement) => queries::run(backend, statement, prepared, params, options, client).await,
-        TimeTravel::Begin { time, start } => {
-            if !matches!(backend.state, TransactionState::Idle) {
-                let message = "a transaction in the past cannot begin inside another transaction";
-                return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message).into());
-            }
-            let at = snapshot::resolve(backend, time, params)?;
-            let active = snapshot::begin_past(backend, at, None).await?;
-            backend.register_transaction(active.txn.id());
-            backend.remote.on_begin(backend);
-            backend.state = TransactionState::Block(active);
-            Ok(Completed::tag(if *start { "START TRANSACTION" } else { "BEGIN" }))
+    run_time_travel_future(backend, command, prepared, params, options, &mut ClientRef::new(client)).await
+}
+
+#[inline(never)]
+fn run_time_travel_future<'a>(
+    backend: &'a mut Backend,
+    command: &'a TimeTravel,
+    prepared: &'a Prepared,
+    params: &'a [Datum],
+    options: ResultOptions<'a>,
+    client: &'a mut ClientRef<'_>,
+) -> BoxFuture<'a, Result<Completed, Failure>> {
+    Box::pin(async move {
+        if backend.call_depth() > 0 {
+            return Err(SqlError::unsupported("time travel in a routine").into());
         }
-    }
+        match command {
+            TimeTravel::Statement(statement) => {
+                queries::run(backend, statement, prepared, params, options, client).await
+            }
+            TimeTravel::Begin { time, start } => {
+                if !matches!(backend.state, TransactionState::Idle) {
+                    let message = "a transaction in the past cannot begin inside another transaction";
+                    return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message).into());
+                }
+                let at = snapshot::resolve(backend, time, params)?;
+                let active = snapshot::begin_past(backend, at, None).await?;
+                backend.register_transaction(active.txn.id());
+                backend.remote.on_begin(backend);
+                backend.state = TransactionState::Block(active);
+                Ok(Completed::tag(if *start { "START TRANSACTION" } else { "BEGIN" }))
+            }
+        }
+    })
 }
 
 impl Backend {

@@ -12,6 +12,7 @@ use cairn_txn::{History, Retention, Shard, Txn, TxnError};
 
 use crate::backend::Backend;
 use crate::client::{Client, Severity};
+use crate::client_ref::ClientRef;
 use crate::core::Core;
 use crate::failure::txn_error;
 use crate::transaction::control;
@@ -127,7 +128,7 @@ pub async fn commit_changes(
         });
         written.map_err(txn_error)?;
     }
-    control::commit_transaction(backend, client).await?;
+    control::commit_transaction_boxed(backend, ClientRef::new(client)).await?;
     // The shard reads the rows from the engine, which may apply the commit after it is acknowledged.
     let core = backend.core.clone();
     let index = core.with_shard(|shard| shard.newest_index());

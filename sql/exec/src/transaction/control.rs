@@ -19,6 +19,7 @@ use crate::core::database::Database;
 use crate::execute::statements::ResultOptions;
 use crate::failure::{Failure, catalog_error, serialization_failure, txn_error};
 use crate::functions::side_effects;
+use crate::layers::BoxFuture;
 use crate::lease::grantor;
 use crate::schema_messages;
 use crate::settings::assign;
@@ -289,9 +290,8 @@ pub async fn commit_transaction(backend: &mut Backend, client: &mut impl Client)
         return Err(error);
     }
     if backend.state.active_ref().is_some_and(|active| active.catalog.is_some())
-        && let Err(error) = Box::pin(store_additive_changes(backend))
-            .await
-            .and_then(|()| schema_messages::send_changed_sequences(backend))
+        && let Err(error) =
+            store_additive_changes(backend).await.and_then(|()| schema_messages::send_changed_sequences(backend))
     {
         abort_transaction(backend, client);
         return Err(error);
@@ -304,6 +304,37 @@ pub async fn commit_transaction(backend: &mut Backend, client: &mut impl Client)
         true => backend.remote.commit_with_participants(backend, ClientRef::new(client)).await,
         false => commit_local(backend, client).await,
     }
+}
+
+/// Calls [`commit_transaction`] from this crate, so that a caller outside the statement path does not compile it again.
+#[doc(hidden)]
+#[inline(never)]
+pub fn commit_transaction_boxed<'a>(
+    backend: &'a mut Backend,
+    mut client: ClientRef<'a>,
+) -> BoxFuture<'a, Result<(), SqlError>> {
+    Box::pin(async move { commit_transaction(backend, &mut client).await })
+}
+
+/// The same for [`commit_local`].
+#[doc(hidden)]
+#[inline(never)]
+pub fn commit_local_boxed<'a>(
+    backend: &'a mut Backend,
+    mut client: ClientRef<'a>,
+) -> BoxFuture<'a, Result<(), SqlError>> {
+    Box::pin(async move { commit_local(backend, &mut client).await })
+}
+
+/// The same for [`commit_block`].
+#[doc(hidden)]
+#[inline(never)]
+pub fn commit_block_boxed<'a>(
+    backend: &'a mut Backend,
+    chain: bool,
+    mut client: ClientRef<'a>,
+) -> BoxFuture<'a, Result<&'static str, SqlError>> {
+    Box::pin(async move { commit_block(backend, chain, &mut client).await })
 }
 
 /// Fires deferred triggers and completes the cursors WITH HOLD. Each can add work for the other.
@@ -448,14 +479,17 @@ pub async fn commit_plain_read(backend: &mut Backend) -> Result<(), SqlError> {
 
 /// Commits a large transaction. Other sessions can use the core and the log while its record is encoded and written
 /// and its locks are released.
-async fn commit_large(backend: &mut Backend, txn: Txn, draft: Draft) -> Result<Commit, SqlError> {
-    let encoded = crate::execute::offload::run_blocking(move || draft.encode()).await;
-    let encoded = encoded.map_err(|error| SqlError::internal(format!("encoding a commit failed: {error}")))?;
-    let encoded = backend.core.services.lay_by(encoded).await.map_err(SqlError::internal)?;
-    match backend.core.with_shard(|shard| shard.commit_encoded(txn, encoded)) {
-        Ok(commit) => Ok(commit),
-        Err(error) => two_phase::retry_blocked_commit(backend, error, backend.statement_deadline()).await,
-    }
+#[inline(never)]
+fn commit_large(backend: &mut Backend, txn: Txn, draft: Draft) -> BoxFuture<'_, Result<Commit, SqlError>> {
+    Box::pin(async move {
+        let encoded = crate::execute::offload::run_blocking(move || draft.encode()).await;
+        let encoded = encoded.map_err(|error| SqlError::internal(format!("encoding a commit failed: {error}")))?;
+        let encoded = backend.core.services.lay_by(encoded).await.map_err(SqlError::internal)?;
+        match backend.core.with_shard(|shard| shard.commit_encoded(txn, encoded)) {
+            Ok(commit) => Ok(commit),
+            Err(error) => two_phase::retry_blocked_commit(backend, error, backend.statement_deadline()).await,
+        }
+    })
 }
 
 /// Cleans up after a transaction: closes cursors, releases advisory locks, and restores and reports settings.

@@ -16,6 +16,7 @@ use cairn_txn::{Lock, LockMode, TableLockMode, Txn};
 use crate::backend::Backend;
 use crate::core::Core;
 use crate::failure::{catalog_error, serialization_failure, txn_error};
+use crate::layers::BoxFuture;
 use crate::lease::grantor::{self, ClosedTable};
 use crate::transaction::locks::{table_tag, wait_for_lock};
 
@@ -66,48 +67,59 @@ fn others_create_remote_tables(core: &Core, txn: &Txn, database: Oid) -> bool {
 /// Locks and stores the definitions of the tables with [additive](changes) changes, before a commit or a prepare.
 /// Also updates the texts of views.
 pub async fn store_additive_changes(backend: &mut Backend) -> Result<(), SqlError> {
-    let private = backend.state.active_ref().and_then(|active| active.catalog.as_deref());
-    let assumes_no_shards = private.is_some_and(changes::assumes_no_shards);
-    let (tables, view_mode) =
-        (private.map(changes::additive_tables).unwrap_or_default(), private.and_then(changes::view_texts_lock_mode));
-    let has_additive_changes = !tables.is_empty();
-    for table in tables {
-        let lock = ObjectLock::object(backend.database.oid, table);
-        while let Lock::Queued(ticket) =
-            backend.with_txn(|shard, txn| lock.request(shard, txn, LockMode::NoKeyUpdate)).map_err(txn_error)?
-        {
-            wait_for_lock(backend, ticket, backend.statement_deadline()).await?;
+    store_additive_changes_future(backend).await
+}
+
+#[inline(never)]
+fn store_additive_changes_future(backend: &mut Backend) -> BoxFuture<'_, Result<(), SqlError>> {
+    Box::pin(async move {
+        let private = backend.state.active_ref().and_then(|active| active.catalog.as_deref());
+        let assumes_no_shards = private.is_some_and(changes::assumes_no_shards);
+        let (tables, view_mode) = (
+            private.map(changes::additive_tables).unwrap_or_default(),
+            private.and_then(changes::view_texts_lock_mode),
+        );
+        let has_additive_changes = !tables.is_empty();
+        for table in tables {
+            let lock = ObjectLock::object(backend.database.oid, table);
+            while let Lock::Queued(ticket) =
+                backend.with_txn(|shard, txn| lock.request(shard, txn, LockMode::NoKeyUpdate)).map_err(txn_error)?
+            {
+                wait_for_lock(backend, ticket, backend.statement_deadline()).await?;
+            }
         }
-    }
-    if let Some(mode) = view_mode {
-        update_view_texts(backend, mode).await?;
-    }
-    // This follows all other waits, during which the first tier can appear.
-    if assumes_no_shards && backend.core.has_remote_tiers() {
-        let (core, database) = (backend.core.clone(), backend.database.oid);
-        // A table that is created after the check waits for this commit, and then sees its changes.
-        let lock = RemoteLock::ExtensionCommit.of(database);
-        while let Lock::Queued(ticket) =
-            backend.with_txn(|shard, txn| lock.request(shard, txn, LockMode::Update)).map_err(txn_error)?
-        {
-            wait_for_lock(backend, ticket, backend.statement_deadline()).await?;
+        if let Some(mode) = view_mode {
+            update_view_texts(backend, mode).await?;
         }
-        if backend.database.catalog().tables().any(|table| table.is_distributed())
-            || backend
-                .state
-                .active_ref()
-                .is_some_and(|active| others_create_remote_tables(&core, &active.txn, database))
-        {
-            return Err(serialization_failure(
-                "schema change conflicts with the creation of the first distributed table",
-            ));
+        // This follows all other waits, during which the first tier can appear.
+        if assumes_no_shards && backend.core.has_remote_tiers() {
+            let (core, database) = (backend.core.clone(), backend.database.oid);
+            // A table that is created after the check waits for this commit, and then sees its changes.
+            let lock = RemoteLock::ExtensionCommit.of(database);
+            while let Lock::Queued(ticket) =
+                backend.with_txn(|shard, txn| lock.request(shard, txn, LockMode::Update)).map_err(txn_error)?
+            {
+                wait_for_lock(backend, ticket, backend.statement_deadline()).await?;
+            }
+            if backend.database.catalog().tables().any(|table| table.is_distributed())
+                || backend
+                    .state
+                    .active_ref()
+                    .is_some_and(|active| others_create_remote_tables(&core, &active.txn, database))
+            {
+                return Err(serialization_failure(
+                    "schema change conflicts with the creation of the first distributed table",
+                ));
+            }
         }
-    }
-    if !has_additive_changes {
-        return Ok(());
-    }
-    let merged = backend.catalog();
-    backend.with_txn(|shard, txn| changes::store_additive_tables(Edit::new(shard, txn, &merged))).map_err(catalog_error)
+        if !has_additive_changes {
+            return Ok(());
+        }
+        let merged = backend.catalog();
+        backend
+            .with_txn(|shard, txn| changes::store_additive_tables(Edit::new(shard, txn, &merged)))
+            .map_err(catalog_error)
+    })
 }
 
 /// Gives views the current names of their schemas. Of a view and a concurrent rename, the later commit does this.

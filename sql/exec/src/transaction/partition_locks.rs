@@ -24,6 +24,7 @@ use crate::backend::Backend;
 use crate::core::Core;
 use crate::core::activity::SessionActivity;
 use crate::failure::txn_error;
+use crate::layers::BoxFuture;
 use crate::lease::followers_check_partitions;
 use crate::plan::prepared::Prepared;
 use crate::transaction::locks::wait_for_lock;
@@ -104,7 +105,7 @@ pub async fn lock_before_distributed_snapshot(
         .is_some_and(|own| own.txn.isolation() == Isolation::RepeatableRead || own.access == Access::ReadOnly);
     let is_ddl = matches!(prepared.statement(), Some(Statement::Ddl(_)));
     if keeps_snapshot || is_ddl || backend.accesses_remote_tables(prepared) {
-        Box::pin(lock_query_partitions(backend, (None, prepared), params, None, deadline)).await?;
+        lock_query_partitions(backend, (None, prepared), params, None, deadline).await?;
     }
     Ok(())
 }
@@ -126,75 +127,88 @@ pub async fn lock_query_partitions(
     view: Option<ReadView>,
     deadline: Option<Instant>,
 ) -> Result<bool, SqlError> {
-    let catalog = backend.catalog();
-    if !names_local_tree(&catalog, prepared)
-        || !locks_on_access(&backend.core, &backend.activity)
-        || backend.core.is_reader()
-        || backend.is_in_past()
-    {
-        return Ok(false);
-    }
-    let (settings, mut scans) = (backend.bind_settings(), Vec::new());
-    let scanning = match query {
-        Some(query) => Some(Statement::Query(Box::new(with_pushed_conditions(query)))),
-        None => prepared.statement().and_then(scanning_part),
-    };
-    let references = scanning.map(|mut own| own.table_references()).unwrap_or_default();
-    for own in references.iter().filter(|own| is_local_tree(&own.table)) {
-        scans.push(backend.with_eval_context(|context| {
-            let conditions = Vec::from_iter(&own.conditions);
-            let pruning = Binder::new(&catalog, &settings, context, Vec::new()).pruning(
-                (&own.table, own.rel),
-                &conditions,
-                &is_constant,
-            );
-            let operands = pruning.operands.iter().map(|value| eval_constant(value, value.ty(), params, context));
-            // An operand that fails raises its error only if a row needs it.
-            Ok(match operands.collect::<Result<Vec<_>, _>>() {
-                Ok(operands) => (&own.table, pruning.restrictions, operands),
-                Err(_) => (&own.table, Vec::new(), Vec::new()),
-            })
-        })?);
-    }
-    let fixed = view.or(backend.statement.scratch.view).and_then(ReadView::fixed_snapshot);
-    let mut has_waited = false;
-    // A query that begins its statement takes its snapshot after its locks, as if it had named the partitions.
-    let is_first =
-        view.or(backend.statement.scratch.view).is_none() && !(prepared.is_fragment || prepared.may_have_stages());
-    let renews_snapshot = is_first
-        && !(backend.accesses_remote_tables(prepared) || backend.settings.decoded().holds_snapshot)
-        && backend.with_txn(|_, txn| txn.isolation() == Isolation::ReadCommitted && !txn.holds_snapshot());
-    'again: loop {
-        // With shards, a function's statements otherwise share the snapshot of its caller.
-        if renews_snapshot && (has_waited || !backend.core.has_remote_tiers()) {
-            backend.with_txn(Shard::see_newest);
+    lock_query_partitions_future(backend, (query, prepared), params, view, deadline).await
+}
+
+#[inline(never)]
+fn lock_query_partitions_future<'a>(
+    backend: &'a mut Backend,
+    (query, prepared): (Option<&'a Query>, &'a Prepared),
+    params: &'a [Datum],
+    view: Option<ReadView>,
+    deadline: Option<Instant>,
+) -> BoxFuture<'a, Result<bool, SqlError>> {
+    Box::pin(async move {
+        let catalog = backend.catalog();
+        if !names_local_tree(&catalog, prepared)
+            || !locks_on_access(&backend.core, &backend.activity)
+            || backend.core.is_reader()
+            || backend.is_in_past()
+        {
+            return Ok(false);
         }
-        let (catalog, at) = (backend.catalog(), backend.with_txn(|_, txn| txn.snapshot()));
-        let (earlier, mut all) = (without_later_partitions(&catalog, fixed.unwrap_or(at)), Vec::new());
-        for (table, restrictions, operands) in &scans {
-            all.push(Reached::of(earlier.as_ref().unwrap_or(&catalog), table, restrictions, operands)?);
+        let (settings, mut scans) = (backend.bind_settings(), Vec::new());
+        let scanning = match query {
+            Some(query) => Some(Statement::Query(Box::new(with_pushed_conditions(query)))),
+            None => prepared.statement().and_then(scanning_part),
+        };
+        let references = scanning.map(|mut own| own.table_references()).unwrap_or_default();
+        for own in references.iter().filter(|own| is_local_tree(&own.table)) {
+            scans.push(backend.with_eval_context(|context| {
+                let conditions = Vec::from_iter(&own.conditions);
+                let pruning = Binder::new(&catalog, &settings, context, Vec::new()).pruning(
+                    (&own.table, own.rel),
+                    &conditions,
+                    &is_constant,
+                );
+                let operands = pruning.operands.iter().map(|value| eval_constant(value, value.ty(), params, context));
+                // An operand that fails raises its error only if a row needs it.
+                Ok(match operands.collect::<Result<Vec<_>, _>>() {
+                    Ok(operands) => (&own.table, pruning.restrictions, operands),
+                    Err(_) => (&own.table, Vec::new(), Vec::new()),
+                })
+            })?);
         }
-        for partition in Vec::from_iter(all.iter().flat_map(Reached::tables)) {
-            let lock = backend.with_txn(|shard, txn| {
-                locks::lock((shard, txn), &catalog, partition, TableLockMode::AccessShare, fixed)
-            });
-            if let Lock::Queued(ticket) = lock.map_err(txn_error)? {
-                wait_for_lock(backend, ticket, deadline).await?;
-                if query.is_none() {
-                    backend.restart_statement()?;
+        let fixed = view.or(backend.statement.scratch.view).and_then(ReadView::fixed_snapshot);
+        let mut has_waited = false;
+        // A query that begins its statement takes its snapshot after its locks, as if it had named the partitions.
+        let is_first =
+            view.or(backend.statement.scratch.view).is_none() && !(prepared.is_fragment || prepared.may_have_stages());
+        let renews_snapshot = is_first
+            && !(backend.accesses_remote_tables(prepared) || backend.settings.decoded().holds_snapshot)
+            && backend.with_txn(|_, txn| txn.isolation() == Isolation::ReadCommitted && !txn.holds_snapshot());
+        'again: loop {
+            // With shards, a function's statements otherwise share the snapshot of its caller.
+            if renews_snapshot && (has_waited || !backend.core.has_remote_tiers()) {
+                backend.with_txn(Shard::see_newest);
+            }
+            let (catalog, at) = (backend.catalog(), backend.with_txn(|_, txn| txn.snapshot()));
+            let (earlier, mut all) = (without_later_partitions(&catalog, fixed.unwrap_or(at)), Vec::new());
+            for (table, restrictions, operands) in &scans {
+                all.push(Reached::of(earlier.as_ref().unwrap_or(&catalog), table, restrictions, operands)?);
+            }
+            for partition in Vec::from_iter(all.iter().flat_map(Reached::tables)) {
+                let lock = backend.with_txn(|shard, txn| {
+                    locks::lock((shard, txn), &catalog, partition, TableLockMode::AccessShare, fixed)
+                });
+                if let Lock::Queued(ticket) = lock.map_err(txn_error)? {
+                    wait_for_lock(backend, ticket, deadline).await?;
+                    if query.is_none() {
+                        backend.restart_statement()?;
+                    }
+                    has_waited = true;
+                    continue 'again;
                 }
-                has_waited = true;
-                continue 'again;
+            }
+            // A newer snapshot may see more partitions.
+            if at == backend.with_txn(|_, txn| txn.snapshot()) {
+                for (reached, (table, restrictions, _)) in all.iter().zip(&scans) {
+                    backend
+                        .with_txn(|shard, txn| reached.record_read((&*shard, &*txn), &catalog, table, restrictions))
+                        .map_err(txn_error)?;
+                }
+                return Ok(has_waited);
             }
         }
-        // A newer snapshot may see more partitions.
-        if at == backend.with_txn(|_, txn| txn.snapshot()) {
-            for (reached, (table, restrictions, _)) in all.iter().zip(&scans) {
-                backend
-                    .with_txn(|shard, txn| reached.record_read((&*shard, &*txn), &catalog, table, restrictions))
-                    .map_err(txn_error)?;
-            }
-            return Ok(has_waited);
-        }
-    }
+    })
 }

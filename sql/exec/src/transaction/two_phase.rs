@@ -26,8 +26,10 @@ use crate::audit;
 use crate::auth::redact::redact;
 use crate::backend::Backend;
 use crate::client::Client;
+use crate::client_ref::ClientRef;
 use crate::core::Core;
 use crate::failure::{catalog_error, serialization_failure, txn_error};
+use crate::layers::BoxFuture;
 use crate::transaction::advisory::{AdvisoryKey, AdvisoryMode};
 use crate::transaction::in_doubt::is_distributed_gid;
 use crate::transaction::state::{ActiveTransaction, TransactionState};
@@ -266,29 +268,40 @@ pub async fn prepare_transaction(
     gid: &str,
     client: &mut impl Client,
 ) -> Result<&'static str, SqlError> {
-    match &backend.state {
-        TransactionState::Block(_) => {}
-        TransactionState::Failed(_) => return control::rollback_block(backend, false, client),
-        TransactionState::Idle | TransactionState::Implicit(_) => {
-            control::commit_block(backend, false, client).await?;
-            return Ok("ROLLBACK");
+    prepare_transaction_future(backend, gid, &mut ClientRef::new(client)).await
+}
+
+#[inline(never)]
+fn prepare_transaction_future<'a>(
+    backend: &'a mut Backend,
+    gid: &'a str,
+    client: &'a mut ClientRef<'_>,
+) -> BoxFuture<'a, Result<&'static str, SqlError>> {
+    Box::pin(async move {
+        match &backend.state {
+            TransactionState::Block(_) => {}
+            TransactionState::Failed(_) => return control::rollback_block(backend, false, client),
+            TransactionState::Idle | TransactionState::Implicit(_) => {
+                control::commit_block(backend, false, client).await?;
+                return Ok("ROLLBACK");
+            }
         }
-    }
-    let done = try_prepare_transaction(backend, gid, client).await;
-    if done.is_err() {
-        // A failed PREPARE TRANSACTION ends the block.
-        backend.core.transaction_ids.borrow_mut().finish(backend.process, None);
-        control::abort_transaction(backend, client);
-    }
-    audit::record_outcome(backend, EventKind::Prepare, SqlState::SUCCESSFUL_COMPLETION);
-    done.map(|()| "PREPARE TRANSACTION")
+        let done = try_prepare_transaction(backend, gid, client).await;
+        if done.is_err() {
+            // A failed PREPARE TRANSACTION ends the block.
+            backend.core.transaction_ids.borrow_mut().finish(backend.process, None);
+            control::abort_transaction(backend, client);
+        }
+        audit::record_outcome(backend, EventKind::Prepare, SqlState::SUCCESSFUL_COMPLETION);
+        done.map(|()| "PREPARE TRANSACTION")
+    })
 }
 
 async fn try_prepare_transaction(backend: &mut Backend, gid: &str, client: &mut impl Client) -> Result<(), SqlError> {
     Box::pin(super::deferred_triggers::fire_before_commit(backend, client)).await?;
     check_deferred_constraints(backend).await?;
     check_preparable(backend, is_distributed_gid(gid))?;
-    Box::pin(super::ddl_locks::store_additive_changes(backend)).await?;
+    super::ddl_locks::store_additive_changes(backend).await?;
     let handle = prepare_local(backend, gid, Vec::new()).await?;
     control::clean_up_transaction(backend, true, client);
     control::wait_durable(backend, handle.wait).await

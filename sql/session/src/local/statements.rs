@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use cairn_sql_binder::tree::Statement;
 use cairn_sql_binder::utility::Utility;
-use cairn_sql_distributed::participant::savepoints::roll_back_participants;
 use cairn_sql_distributed::query::admission::{Admission, admission, copy_locks, count_requests, shard_of};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, NullClient};
@@ -264,7 +263,7 @@ async fn roll_back_attempt(backend: &mut Backend) -> Result<(), SqlError> {
         backend.statement_failed();
         savepoint::rollback_to_savepoint(backend, ATTEMPT, &mut NullClient)
     });
-    undone.and(roll_back_participants(backend).await).and(end_attempt(backend))
+    undone.and(backend.remote.roll_back_participants(backend).await).and(end_attempt(backend))
 }
 
 /// Commits the implicit transaction, or fails with a move request.

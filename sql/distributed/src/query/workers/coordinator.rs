@@ -139,7 +139,8 @@ impl Execution<'_> {
         let start = |analytics: &Analytics, input: Input| {
             analytics.run_distributed(self.query.clone(), cluster, recorder, input, quota)
         };
-        let mut running = select::start_on_pool(backend, start, None, &local, self.params, self.deadline).await?;
+        let mut running =
+            select::start_on_pool(backend, Box::new(start), None, &local, self.params, self.deadline).await?;
         let mut result = RowBuffer::default();
         let core = backend.core.clone();
         let sessions = self.participants.iter_mut().map(|participant| &mut participant.remote);

@@ -67,7 +67,7 @@ pub(crate) async fn serve(backend: &mut Backend, request: WorkerRequest) -> Resu
         info.rows.extend(tables.iter().map(|table| table.as_ref().map_or(0, |own| input.view.rows_about(own.space))));
         analytics.start_worker(info.id, options, tables, &recorder, input, quota)
     };
-    let running = select::start_on_pool(backend, start, None, &prepared, &[], deadline).await?;
+    let running = select::start_on_pool(backend, Box::new(start), None, &prepared, &[], deadline).await?;
     backend.remote_state.get_mut().worker = Some(Worker { running, recorder });
     Ok(encode(&info))
 }
