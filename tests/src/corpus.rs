@@ -10,6 +10,7 @@
 //! - `-- any order`: on sharded tables, the next statement's rows may come in any order although it contains ORDER BY.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 /// One statement of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,15 +49,24 @@ pub fn files() -> Vec<PathBuf> {
     files
 }
 
-/// Returns one of `CAIRN_CORPUS_PARTS` (6) parts of the corpus, chosen by `nth` and the seed. Consecutive values of `nth`
-/// give different parts. A list in `CAIRN_CORPUS` is not divided.
+/// Returns one of `CAIRN_CORPUS_PARTS` (6) parts of the corpus. Consecutive values of `nth` give different parts, and so
+/// do consecutive commits. A list in `CAIRN_CORPUS` is not divided.
 pub fn part(nth: u64) -> Vec<PathBuf> {
     let parts = if listed_names().is_some() { 1 } else { crate::number("CAIRN_CORPUS_PARTS", 6).max(1) };
-    let first = crate::seed().wrapping_add(nth) % parts;
+    let rotation = crate::number("CAIRN_CORPUS_ROTATION", commit_count()) % parts;
+    println!("CAIRN_CORPUS_ROTATION={rotation}");
+    let first = (rotation + nth) % parts;
     files().into_iter().skip(first as usize).step_by(parts as usize).collect()
 }
 
-fn listed_names() -> Option<String> {
+/// Returns the number of commits in the checkout's history, or 0 outside a repository.
+fn commit_count() -> u64 {
+    let output = Command::new("git").args(["rev-list", "--count", "HEAD"]).output();
+    output.ok().and_then(|output| String::from_utf8_lossy(&output.stdout).trim().parse().ok()).unwrap_or(0)
+}
+
+/// Returns the files that `CAIRN_CORPUS` selects, if it is set.
+pub(crate) fn listed_names() -> Option<String> {
     std::env::var("CAIRN_CORPUS").ok().filter(|names| !names.is_empty())
 }
 

@@ -3,7 +3,8 @@
 use std::fmt::Write;
 use std::path::PathBuf;
 
-use crate::corpus::{Statement, answers, files, marked_statements, statements};
+use crate::corpus::{Statement, answers, files, listed_names, marked_statements, statements};
+use crate::excuses::Excuses;
 use crate::{Answer, Client, Failure, Server};
 
 /// The mode in which the short executor runs every statement and is suspended at every opportunity.
@@ -49,6 +50,7 @@ pub fn compare_with(
     let unsharded = is_sharded(mode).then(|| Server::start(&["instance.memory=true"]));
     let (mut wrong, mut compared, mut failures) = (String::new(), 0, 0);
     let (mut refused, mut after_refusal, mut by_order) = (0, 0, 0);
+    let (mut forced_queries, mut rerun_queries) = (0, 0);
     for file in files {
         let name = file.file_stem().expect("a file").to_string_lossy().into_owned();
         let expected = answers(&std::fs::read_to_string(file.with_extension("out")).expect("run `make record` first"));
@@ -88,12 +90,22 @@ pub fn compare_with(
                 wrong += &format!("PostgreSQL:\n{expected}Cairn:\n{answer}\n");
             }
         }
+        forced_queries += run.forced_queries;
+        rerun_queries += run.rerun_queries;
     }
     println!("{compared} answers compared");
-    if is_sharded(mode) {
-        println!("{refused} refused on shards, {after_refusal} changed by a refusal, {by_order} by order");
-    }
     assert!(wrong.is_empty(), "{failures} of {compared} answers differ:\n{wrong}");
+    let mut excuses = Excuses::default();
+    if is_sharded(mode) {
+        excuses.limit("statements refused on shards", refused, 8);
+        excuses.limit("answers changed by a refusal", after_refusal, 20);
+        excuses.limit("answers in another order", by_order, 19);
+    }
+    // A single file may consist of queries that the executor does not support.
+    if forced_queries > 0 && listed_names().is_none() {
+        excuses.limit_share("refusals of the forced executor", rerun_queries, forced_queries, 3);
+    }
+    excuses.check();
 }
 
 /// Runs a file on unsharded tables, without the statements that sharded tables refuse. After a refusal the recorded
@@ -161,6 +173,9 @@ fn problem(statement: &Statement, answer: &str, expected: &str, mode: &str) -> O
 struct Run<'a> {
     client: Client,
     mode: &'a str,
+    /// The successful queries for which the analytics executor was forced, and those of them that it refused.
+    forced_queries: usize,
+    rerun_queries: usize,
 }
 
 impl<'a> Run<'a> {
@@ -169,7 +184,7 @@ impl<'a> Run<'a> {
             if is_sharded(mode) { format!(" DISTRIBUTED BY PRIMARY KEY IN TIER {mode}") } else { String::new() };
         client.ok(&format!("set default_table_access_method = '{engine}{place}'"));
         prepare(&mut client);
-        Self { client, mode }
+        Self { client, mode, forced_queries: 0, rerun_queries: 0 }
     }
 
     /// Returns the result as text. The analytics executor is forced only outside transaction blocks, and a statement that it
@@ -190,7 +205,13 @@ impl<'a> Run<'a> {
         }
         let forced = answer(&mut self.client, statement, false);
         self.force("auto");
-        if forced.starts_with("ERROR 0A000") { answer(&mut self.client, statement, false) } else { forced }
+        let is_refused = forced.starts_with("ERROR 0A000");
+        let answer = if is_refused { answer(&mut self.client, statement, false) } else { forced };
+        if answer.lines().next_back().is_some_and(|tag| tag.starts_with("SELECT ")) {
+            self.forced_queries += 1;
+            self.rerun_queries += usize::from(is_refused);
+        }
+        answer
     }
 
     fn force(&mut self, executor: &str) {

@@ -30,6 +30,7 @@
 //! | [`bank`], [`crash`], [`pairs`], [`lists`], [`traffic`] | workloads with checks of durability, atomicity and isolation |
 //! | [`faults`], [`full_disk`], [`files`], [`relay`] | disk faults, file corruption and network faults |
 //! | [`corpus`], [`corpus_runner`], [`sql_mutations`] | the SQL corpus and a generator of malformed SQL |
+//! | [`excuses`] | ceilings for the cases that a comparison skips |
 //! | [`tools`], [`vitals`] | external programs and the server's resource usage |
 
 #![allow(clippy::missing_panics_doc)]
@@ -40,6 +41,7 @@ pub mod cluster;
 pub mod corpus;
 pub mod corpus_runner;
 pub mod crash;
+pub mod excuses;
 pub mod faults;
 pub mod files;
 pub mod frames;

@@ -14,9 +14,10 @@
 //! Other actions run in a transaction that is rolled back. After changing these files, run `tests/privileges/record`,
 //! which rewrites `answers.txt` in both directories.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
+use cairn_tests::excuses::Excuses;
 use cairn_tests::{Client, Server};
 
 struct Suite {
@@ -103,6 +104,7 @@ fn compare(suite: &Suite) {
     let server = Server::start(&[shards, &["instance.memory=true"]].concat());
     let mut matrix = Matrix::create(suite, server.port());
     let (mut report, mut differences) = (String::new(), 0);
+    let mut excused_actions = BTreeSet::new();
     for executor in suite.executors {
         for (_, session) in &mut matrix.sessions {
             session.ok(&format!("SET cairn.executor = {executor}"));
@@ -116,6 +118,8 @@ fn compare(suite: &Suite) {
                 if !(agrees(action.mode, expected, &outcome) || is_unordered && sorted(expected) == sorted(&outcome)) {
                     differences += 1;
                     wrong.entry((expected.as_str(), outcome)).or_default().push(*role);
+                } else if !agrees(Mode::Code, expected, &outcome) && matches!(action.mode, Mode::Stricter) {
+                    excused_actions.insert(&action.text);
                 }
             }
             for ((expected, outcome), roles) in wrong {
@@ -128,6 +132,11 @@ fn compare(suite: &Suite) {
     let cases = actions.len() * roles.len() * suite.executors.len();
     println!("{} actions, {cases} outcomes compared", actions.len());
     assert!(differences == 0, "{differences} of {cases} outcomes differ:\n{report}");
+    let mut excuses = Excuses::default();
+    excuses.limit("actions for which Cairn is stricter", excused_actions.len(), 4);
+    let by_code = actions.iter().filter(|action| matches!(action.mode, Mode::Code)).count();
+    excuses.limit_share("actions whose messages are not compared", by_code, actions.len(), 5);
+    excuses.check();
 }
 
 fn sorted(outcome: &str) -> Vec<&str> {

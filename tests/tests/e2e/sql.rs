@@ -8,8 +8,9 @@
 
 use std::path::PathBuf;
 
-use cairn_tests::corpus::{Statement, files, part, statements};
+use cairn_tests::corpus::{Statement, files, part};
 use cairn_tests::corpus_runner::{CORES, SHARDED, STEPWISE, compare, compare_on_one_server, compare_with, record};
+use cairn_tests::excuses::Excuses;
 use cairn_tests::{Cluster, Server, Tiers, eventually, number};
 
 #[test]
@@ -94,11 +95,17 @@ fn answers_are_the_same_on_sharded_tables() {
     compare(|| tiers.coordinator.connect(), "memtx", SHARDED, &part(3));
 }
 
-/// The limits in `docs/user/sharding.md` name each of these forms.
+/// The limits in `docs/user/sharding.md` name each form that is marked `-- in one place`.
 #[test]
-fn sharded_tables_refuse_at_most_twenty_statements() {
-    let marked = files().iter().flat_map(|file| statements(file)).filter(|statement| statement.in_one_place).count();
-    assert!(marked <= 20, "{marked} statements are marked `-- in one place`");
+fn few_statements_are_exempt() {
+    let texts: Vec<_> = files().iter().map(|file| std::fs::read_to_string(file).expect("a corpus file")).collect();
+    let mut excuses = Excuses::default();
+    for (directive, ceiling) in [("refused", 26), ("in one place", 8), ("scan order", 17), ("any order", 2)] {
+        let directive = format!("-- {directive}");
+        let marked = texts.iter().flat_map(|text| text.lines()).filter(|line| line.starts_with(&directive)).count();
+        excuses.limit(&directive, marked, ceiling);
+    }
+    excuses.check();
 }
 
 /// A third shard receives its rows after a third of each file, and gives them up after two thirds. Transaction blocks,

@@ -1,22 +1,28 @@
 //! Differential testing with random tables and queries. All engines and executors must return the same result, with and
-//! without the column cache.
+//! without the column cache, and in the same order if the query has ORDER BY.
 //!
-//! `CAIRN_QUERIES` and `CAIRN_SPREAD_QUERIES` set the number of queries, and `CAIRN_SEED` repeats a run. With
-//! `CAIRN_COMPARE_PORT`, the reference is PostgreSQL on that port, which `make compare` starts. PostgreSQL does not
-//! specify whether a query evaluates an expression that would fail, so a data exception is not counted as a difference.
-//! The statements of [`rewrites`], whose number `CAIRN_REWRITES` sets, have no such allowance.
-//! A query that takes longer than `CAIRN_TIMEOUT_MS` is not compared.
+//! `CAIRN_QUERIES` and `CAIRN_SPREAD_QUERIES` set the number of queries, and `CAIRN_SEED` repeats a run. The reference
+//! is the first configuration or, with `CAIRN_COMPARE_PORT`, PostgreSQL on that port, which `make compare` starts.
+//!
+//! A query that takes the reference longer than `CAIRN_TIMEOUT_MS` is skipped. PostgreSQL does not specify whether a
+//! query evaluates an expression that would fail, so either side may raise a data exception alone. A forced executor may
+//! refuse a query. [`Totals::check`] limits each of these excuses. The statements of [`rewrites`], whose number
+//! `CAIRN_REWRITES` sets, have none.
 
 mod expression;
 mod query;
 mod rewrites;
+mod subject;
 mod tables;
 
-use std::fmt;
+use std::collections::BTreeMap;
 
-use cairn_tests::{Answer, Client, Cluster, ENGINES, Failure, Server, Tiers, number, seed};
+use cairn_tests::excuses::Excuses;
+use cairn_tests::{Cluster, ENGINES, Server, Tiers, number, seed};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
+
+use self::subject::{Outcome, Subject, Way, subjects};
 
 /// Number of queries per set of tables.
 const QUERIES_PER_WORLD: u64 = 50;
@@ -24,19 +30,20 @@ const QUERIES_PER_WORLD: u64 = 50;
 /// A run stops after this many differences.
 const DIFFERENCES_MAX: usize = 20;
 
-/// A table access method and an executor.
-type Way = (&'static str, &'static str);
+/// The time limit of every configuration but the reference. It only ends a query that hangs.
+const LONG_TIMEOUT: &str = "100s";
+
+const SHARDED: [Way; 2] = [(ENGINES[0], "auto"), ("memtx DISTRIBUTED BY PRIMARY KEY IN TIER hot", "auto")];
 
 #[test]
 fn random_queries_agree_across_engines_and_executors() {
     let ways = [(ENGINES[0], "auto"), (ENGINES[0], "stepwise"), (ENGINES[1], "analytics")];
-    compare_many(&Server::start(&[]), &ways, number("CAIRN_QUERIES", 400));
+    compare_many(&Server::start(&[]), &ways, number("CAIRN_QUERIES", 400), "");
 }
 
 #[test]
 fn random_queries_agree_on_sharded_tables() {
-    let ways = [(ENGINES[0], "auto"), ("memtx DISTRIBUTED BY PRIMARY KEY IN TIER hot", "auto")];
-    compare_many(&Tiers::sharded(&[]).coordinator, &ways, number("CAIRN_SPREAD_QUERIES", 150));
+    compare_many(&Tiers::sharded(&[]).coordinator, &SHARDED, number("CAIRN_SPREAD_QUERIES", 150), "");
 }
 
 #[test]
@@ -44,8 +51,20 @@ fn random_queries_agree_in_distributed_stages() {
     let cluster = Cluster::with_coordinators(1, 4);
     cluster.connect(0).ok("alter role current_user set cairn.distribute_above_rows = 0");
     assert_eq!(cluster.connect(0).ok("show cairn.distribute_above_rows").value(), "0");
-    let ways = [(ENGINES[0], "auto"), ("memtx DISTRIBUTED BY PRIMARY KEY IN TIER hot", "auto")];
-    compare_many(&cluster.instances[0], &ways, number("CAIRN_SPREAD_QUERIES", 50));
+    compare_many(&cluster.instances[0], &SHARDED, number("CAIRN_SPREAD_QUERIES", 50), "");
+}
+
+#[test]
+#[should_panic(expected = "IN TIER hot auto timed out")]
+fn a_sharded_executor_that_times_out_is_detected() {
+    let timeout = "do $$ begin raise query_canceled; end $$; ";
+    compare_many(&Tiers::sharded(&[]).coordinator, &SHARDED, QUERIES_PER_WORLD, timeout);
+}
+
+#[test]
+#[should_panic(expected = "IN TIER hot auto: data exceptions")]
+fn a_sharded_executor_that_divides_by_zero_is_detected() {
+    compare_many(&Tiers::sharded(&[]).coordinator, &SHARDED, QUERIES_PER_WORLD, "select 1 / 0; ");
 }
 
 #[test]
@@ -56,15 +75,12 @@ fn rewrites_keep_order_evaluation_count_and_types() {
     for world in 0..number("CAIRN_REWRITES", 50).div_ceil(QUERIES_PER_WORLD) {
         let seed = first_seed.wrapping_add(world);
         let mut rng = StdRng::seed_from_u64(seed);
-        let mut subjects = subjects(&server, &ways, peer_port(), &rewrites::schema(&mut rng));
-        for subject in &mut subjects {
-            subject.client.ok("reset statement_timeout");
-        }
+        let mut subjects = subjects(&server, &ways, &rewrites::schema(&mut rng));
         for _ in 0..QUERIES_PER_WORLD {
             let text = rewrites::statement(&mut rng);
-            let expected = subjects[0].answer(&text);
+            let expected = subjects[0].answer(&text, false);
             for subject in &mut subjects[1..] {
-                let answer = subject.answer(&text);
+                let answer = subject.answer(&text, false);
                 if !matches!((&answer, &expected), (Outcome::Rows(these), Outcome::Rows(those)) if these == those) {
                     println!("--- CAIRN_SEED={seed}\n{text}\n{}: {answer}\nexpected: {expected}", subject.name);
                     differences += 1;
@@ -75,190 +91,105 @@ fn rewrites_keep_order_evaluation_count_and_types() {
     assert!(differences == 0, "{differences} differences");
 }
 
-fn peer_port() -> Option<u16> {
-    std::env::var("CAIRN_COMPARE_PORT").ok().map(|port| port.parse().expect("CAIRN_COMPARE_PORT is a port"))
-}
-
-fn compare_many(server: &Server, ways: &[Way], count: u64) {
-    let seed = seed();
-    let peer = peer_port();
+/// Compares `count` queries. The last configuration runs `planted_fault` before each.
+fn compare_many(server: &Server, ways: &[Way], count: u64, planted_fault: &'static str) {
+    let first_seed = seed();
     let mut totals = Totals::default();
     for world in 0..count.div_ceil(QUERIES_PER_WORLD) {
-        compare(server, ways, peer, seed.wrapping_add(world), &mut totals);
+        let seed = first_seed.wrapping_add(world);
+        let mut rng = StdRng::seed_from_u64(seed);
+        // One set in 16 has a large table. The eight sets of the default run include one.
+        let (tables, statements) = tables::tables(&mut rng, seed % 16 == 8);
+        let mut subjects = subjects(server, ways, &statements);
+        subjects.last_mut().expect("a subject").prefix = planted_fault;
+        let (reference, others) = subjects.split_first_mut().expect("a reference");
+        // Some queries are very large cross joins.
+        reference.client.ok(&format!("set statement_timeout = {}", number("CAIRN_TIMEOUT_MS", 300)));
+        for subject in others.iter_mut() {
+            subject.client.ok(&format!("set statement_timeout = '{LONG_TIMEOUT}'"));
+        }
+        for text in queries(&mut rng, &tables) {
+            totals.compare(reference, others, &text, seed);
+        }
         if totals.differences >= DIFFERENCES_MAX {
             break;
         }
     }
-    println!("{} queries, {} of them without an answer", totals.answers, totals.without);
-    assert!(totals.differences == 0, "{} differences", totals.differences);
     assert!(!server.stderr().contains("panicked"), "a thread of the server has panicked");
-    assert!(totals.without * 4 < totals.answers, "too few queries have an answer");
-    assert!(totals.late < totals.answers, "{} queries timed out", totals.late);
+    totals.check();
+}
+
+fn queries(rng: &mut StdRng, tables: &[tables::Table]) -> Vec<String> {
+    let mut texts = Vec::new();
+    for number in 0..QUERIES_PER_WORLD {
+        let text = query::statement(rng, tables);
+        // Run variants first, so that the original reuses a plan cached for other constants.
+        if number % 12 == 0 {
+            texts.extend([(); 2].map(|()| query::with_other_numbers(rng, &text)));
+        }
+        texts.push(text);
+    }
+    texts
 }
 
 #[derive(Default)]
 struct Totals {
-    answers: usize,
-    without: usize,
-    /// Queries that timed out. They are counted apart, because their number depends on the machine's load.
-    late: usize,
+    queries: usize,
     differences: usize,
+    reference_timeouts: usize,
+    reference_errors: usize,
+    subjects: BTreeMap<String, SubjectTotals>,
 }
 
-/// Runs `statements` in each configuration. PostgreSQL comes first, if it takes part.
-fn subjects(server: &Server, ways: &[Way], peer: Option<u16>, statements: &[String]) -> Vec<Subject> {
-    let mut subjects = Vec::new();
-    if let Some(port) = peer {
-        let mut client = Client::connect(port).expect("PostgreSQL");
-        client.ok("set jit = off; set synchronous_commit = off");
-        subjects.push(Subject::new(format!("PostgreSQL {}", server.port()), client, statements));
-    }
-    for &(storage, executor) in ways {
-        let mut client = server.connect();
-        client.ok(&format!("set default_table_access_method = '{storage}'"));
-        let mut subject = Subject::new(format!("{storage} {executor}"), client, statements);
-        subject.client.ok(&format!("set cairn.executor = {executor}"));
-        if executor == "analytics" {
-            subject.client.ok("set force_parallel_mode = on");
-        }
-        subjects.push(subject);
-    }
-    subjects
+/// The queries that the reference answered and one other configuration did not.
+#[derive(Default)]
+struct SubjectTotals {
+    data_exceptions: usize,
+    refusals: usize,
 }
 
-/// Creates one set of tables and compares the results of queries over it.
-fn compare(server: &Server, ways: &[Way], peer: Option<u16>, seed: u64, totals: &mut Totals) {
-    let mut rng = StdRng::seed_from_u64(seed);
-    // One set in 16 has a large table. The eight sets of the default run include one.
-    let (tables, statements) = tables::tables(&mut rng, seed % 16 == 8);
-    let mut subjects = subjects(server, ways, peer, &statements);
-    let mut texts = Vec::new();
-    for number in 0..QUERIES_PER_WORLD {
-        let text = query::statement(&mut rng, &tables);
-        // Run variants first, so that the original reuses a plan cached for other constants.
-        if number % 12 == 0 {
-            texts.extend([(); 2].map(|()| query::with_other_numbers(&mut rng, &text)));
+impl Totals {
+    fn compare(&mut self, reference: &mut Subject, others: &mut [Subject], text: &str, seed: u64) {
+        let is_ordered = query::is_ordered(text);
+        let expected = reference.answer(text, is_ordered);
+        self.queries += 1;
+        if expected.is_timeout() {
+            self.reference_timeouts += 1;
+            return;
         }
-        texts.push(text);
-    }
-    for text in texts {
-        let expected = subjects[0].answer(&text);
-        if expected.is_late() {
-            totals.late += 1;
-            continue;
-        }
-        totals.answers += 1;
-        totals.without += usize::from(expected.is_nothing());
+        self.reference_errors += usize::from(!expected.code().is_empty());
         let mut wrong = String::new();
-        for subject in &mut subjects[1..] {
-            let answer = subject.answer(&text);
-            let is_forced = !subject.name.ends_with("auto");
-            if !(answer.agrees(&expected) || is_forced && answer.is_refusal()) {
+        for subject in others {
+            let answer = subject.answer(text, is_ordered);
+            assert!(!answer.is_timeout(), "{} timed out with CAIRN_SEED={seed}:\n{text}", subject.name);
+            let excused = self.subjects.entry(subject.name.clone()).or_default();
+            let has_skipped_failure = answer.code().is_empty() || answer.is_data_exception();
+            if answer.equals(&expected) || expected.is_data_exception() && has_skipped_failure {
+                continue;
+            }
+            if answer.is_data_exception() {
+                excused.data_exceptions += 1;
+            } else if subject.is_forced() && answer.code() == "0A000" {
+                excused.refusals += 1;
+            } else {
                 wrong += &format!("{}: {answer}\n", subject.name);
             }
         }
         if !wrong.is_empty() {
             println!("--- CAIRN_SEED={seed}\n{text}\n{wrong}expected: {expected}");
-            totals.differences += 1;
-        }
-    }
-}
-
-/// A configuration under test: a connection with its own tables.
-struct Subject {
-    name: String,
-    client: Client,
-    schema: String,
-}
-
-impl Subject {
-    fn new(name: String, mut client: Client, statements: &[String]) -> Self {
-        let schema = name.replace(' ', "_").to_lowercase();
-        client.ok("set client_min_messages = warning");
-        client.ok(&format!("drop schema if exists {schema} cascade"));
-        client.ok(&format!("create schema {schema}"));
-        client.ok(&format!("set search_path = {schema}"));
-        for statement in statements {
-            client.ok(statement);
-        }
-        // Plans depend on row counts, which lag a large commit.
-        client.ok("analyze");
-        // Some queries are very large cross joins.
-        client.ok(&format!("set statement_timeout = {}", number("CAIRN_TIMEOUT_MS", 300)));
-        Self { name, client, schema }
-    }
-
-    fn answer(&mut self, text: &str) -> Outcome {
-        match self.client.query(text) {
-            Ok(answer) => Outcome::Rows(normal(answer)),
-            Err(failure) => Outcome::Error(failure),
-        }
-    }
-}
-
-impl Drop for Subject {
-    fn drop(&mut self) {
-        // A broken connection has already been reported.
-        let _ = self.client.query("reset statement_timeout");
-        let _ = self.client.query(&format!("drop schema {} cascade", self.schema));
-    }
-}
-
-enum Outcome {
-    Rows(Vec<String>),
-    Error(Failure),
-}
-
-impl Outcome {
-    fn agrees(&self, other: &Self) -> bool {
-        match (self, other) {
-            (Self::Rows(these), Self::Rows(those)) => these == those,
-            (Self::Error(this), Self::Error(that)) if this.code == that.code => true,
-            _ => self.is_nothing() || other.is_nothing(),
+            self.differences += 1;
         }
     }
 
-    /// Returns whether there is no result to compare, because of a data exception or a timeout.
-    fn is_nothing(&self) -> bool {
-        self.is_late() || matches!(self, Self::Error(failure) if failure.code.starts_with("22"))
-    }
-
-    fn is_late(&self) -> bool {
-        matches!(self, Self::Error(failure) if failure.code == "57014")
-    }
-
-    fn is_refusal(&self) -> bool {
-        matches!(self, Self::Error(failure) if failure.code == "0A000")
-    }
-}
-
-impl fmt::Display for Outcome {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Rows(rows) => {
-                let shown: Vec<_> = rows.iter().take(12).map(String::as_str).collect();
-                write!(f, "{} rows: {}", rows.len(), shown.join("; "))
-            }
-            Self::Error(failure) => failure.fmt(f),
+    fn check(&self) {
+        assert!(self.differences == 0, "{} differences", self.differences);
+        let mut excuses = Excuses::default();
+        excuses.limit_share("reference: timeouts", self.reference_timeouts, self.queries, 10);
+        excuses.limit_share("reference: errors", self.reference_errors, self.queries, 15);
+        for (name, totals) in &self.subjects {
+            excuses.limit_share(&format!("{name}: data exceptions"), totals.data_exceptions, self.queries, 1);
+            excuses.limit_share(&format!("{name}: refusals"), totals.refusals, self.queries, 1);
         }
+        excuses.check();
     }
-}
-
-/// Sorts the rows and normalizes numbers, because a group may show either 1.0 or 1.00.
-fn normal(answer: Answer) -> Vec<String> {
-    const FLOAT8: u32 = 701;
-    const NUMERIC: u32 = 1700;
-    let is_number: Vec<_> = answer.columns.iter().map(|(_, ty)| [FLOAT8, NUMERIC].contains(ty)).collect();
-    let value = |(value, is_number): (&Option<String>, &bool)| match value {
-        Some(text) if *is_number => {
-            let text = if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text };
-            if text == "-0" { "0".to_owned() } else { text.to_owned() }
-        }
-        Some(text) => format!("'{text}'"),
-        None => "null".to_owned(),
-    };
-    let row = |row: &Vec<Option<String>>| row.iter().zip(&is_number).map(value).collect::<Vec<_>>().join(",");
-    let mut rows: Vec<_> = answer.rows.iter().map(row).collect();
-    rows.sort_unstable();
-    rows
 }

@@ -1,5 +1,5 @@
-//! Random queries with deterministic results. Row order is unspecified, but no LIMIT or window function depends on how
-//! ties are broken.
+//! Random queries with deterministic results. A query's ORDER BY names all of its columns, so neither the order of rows
+//! nor a LIMIT depends on how ties are broken. No window function does either.
 
 use rand::Rng;
 use rand::prelude::{IndexedRandom, SliceRandom};
@@ -16,6 +16,21 @@ pub(crate) fn statement(rng: &mut StdRng, tables: &[Table]) -> String {
     let Some((item, table)) = with else { return rows(rng, &scope, &kinds) };
     let tables: Vec<_> = tables.iter().cloned().chain([table]).collect();
     format!("{item} {}", rows(rng, &Scope { tables: &tables, ..Scope::default() }, &kinds))
+}
+
+/// Returns whether a generated query has ORDER BY outside parentheses.
+pub(crate) fn is_ordered(text: &str) -> bool {
+    let outside_literals: String = text.split('\'').step_by(2).collect();
+    outside_literals.match_indices(" order by ").any(|(at, _)| {
+        let before = &outside_literals[..at];
+        before.matches('(').count() == before.matches(')').count()
+    })
+}
+
+#[test]
+fn only_the_outermost_order_by_fixes_the_order() {
+    assert!(is_ordered("(select '(') union (select 'a') order by 1 limit (select 2)"));
+    assert!(!is_ordered("select rank() over ( order by a), ' order by ' from (select 1 order by 1) t(a)"));
 }
 
 /// Returns the statement with different first digits in its numeric operands and limits.
