@@ -1,47 +1,68 @@
 # `make run` and `make test` work on a fresh Debian machine with Rust. `make help` lists the targets.
 # Build products go to $CARGO_TARGET_DIR. It defaults to a cache outside the clone, so clones share compiled dependencies.
-# CI compiles those with other options, so it has its own directory.
 
-export CARGO_TARGET_DIR ?= $(HOME)/.cache/cairn/target$(if $(CI),-ci)
-TOOLS := $(or $(CAIRN_TOOLS),$(HOME)/.cache/cairn/tools)
+CACHE := $(HOME)/.cache/cairn
+export CARGO_TARGET_DIR ?= $(CACHE)/target
+TOOLS := $(or $(CAIRN_TOOLS),$(CACHE)/tools)
 # scripts/install-tools puts pgbench and cargo-nextest here when the machine has none.
 export PATH := $(PATH):$(TOOLS)/bin
+# Cargo would start one job for each processor, whatever the memory.
+ifndef CARGO_BUILD_JOBS
+export CARGO_BUILD_JOBS := $(shell scripts/check-machine jobs)
+endif
+
+# scripts/build-rocksdb provides RocksDB once for all clones. On other platforms its crate compiles it, more slowly.
+ifeq ($(shell uname -sm),Linux x86_64)
+export ROCKSDB_LIB_DIR ?= $(CACHE)/rocksdb
+export ROCKSDB_STATIC ?= 1
+endif
+# The quick build has its own RocksDB, unless the caller supplies one.
+ifeq ($(ROCKSDB_LIB_DIR),$(CACHE)/rocksdb)
+QUICK_ROCKSDB := -u ROCKSDB_STATIC ROCKSDB_LIB_DIR=$(CACHE)/rocksdb-quick
+endif
 
 # The release build.
 CAIRN := $(CARGO_TARGET_DIR)/release/cairn
 # The file name of the C library, which Cargo puts beside the server.
 LIBRARY := libcairn_c.so
 
-# The test build (scripts/test-profile) shares dependencies with the release build but has its own output directory.
-# The deliberate bugs are compiled in but disabled, so that their tests need no second build.
-FAST := CARGO_BUILD_BUILD_DIR=$(CARGO_TARGET_DIR) CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/fast cargo
-FAST_CONFIG := target/fast.toml
-$(shell mkdir -p target && scripts/test-profile >$(FAST_CONFIG))
-FAST_OPTIONS := --config $(FAST_CONFIG) --release --workspace \
-	--features cairn-negative/deliberate-bugs,cairn-sim-tiers/deliberate-bugs
-FAST_CAIRN := $(CARGO_TARGET_DIR)/fast/release/cairn
+# The quick build: Cargo's dev profile. The compiler's allocator is faster with huge pages.
+QUICK_CAIRN := $(CARGO_TARGET_DIR)/debug/cairn
+QUICK := env $(QUICK_ROCKSDB) RUSTC_WORKSPACE_WRAPPER="$(CURDIR)/scripts/workspace-rustc" MALLOC_CONF=thp:always
+# Every command must select the same features, or Cargo compiles a crate twice. The deliberate bugs are compiled in
+# but disabled, so that their tests need no second build.
+WORKSPACE := --workspace --features cairn-negative/deliberate-bugs,cairn-sim-tiers/deliberate-bugs
+# Selects the same features without the workspace's tests. These two packages add no test program of their own.
+SAME_FEATURES := -p cairn-c -p cairn-negative --features cairn-base/deliberate-bugs,cairn-sim/policies
+COMPILE := $(QUICK) cargo build
+
 PROPTEST_RNG_SEED ?= 1
 # A server's background threads have niceness 10. With the same for all, one test cannot starve those of another.
-NEXTEST := nice -n 10 env PROPTEST_RNG_SEED=$(PROPTEST_RNG_SEED) CAIRN_BIN=$(FAST_CAIRN) $(FAST) nextest run $(FAST_OPTIONS)
+NEXTEST := nice -n 10 $(QUICK) PROPTEST_RNG_SEED=$(PROPTEST_RNG_SEED) CAIRN_BIN=$(QUICK_CAIRN) cargo nextest run
+E2E_TESTS := $(QUICK) cargo test $(WORKSPACE) --test e2e --
 TIMED := scripts/timed
-TEST_BINDINGS := scripts/install-tools bindings && scripts/test-bindings $(FAST_CAIRN) $(dir $(FAST_CAIRN))$(LIBRARY)
+TEST_BINDINGS := scripts/install-tools bindings && scripts/test-bindings $(QUICK_CAIRN) $(dir $(QUICK_CAIRN))$(LIBRARY)
 TEST_DRIVERS := scripts/install-tools drivers && work=$$(mktemp -d) && trap "rm -rf $$work" EXIT && \
 	scripts/build-driver-examples $$work && \
-	CAIRN_DRIVER_EXAMPLES=$$work $(NEXTEST) --test e2e --run-ignored only -- shard_aware_drivers::
-TEST_CONSOLE := scripts/install-tools console && scripts/console check && scripts/console test $(FAST_CAIRN)
-
-# scripts/build-rocksdb compiles RocksDB once for all clones. On other platforms its crate compiles it, more slowly.
-ifeq ($(shell uname -sm),Linux x86_64)
-export ROCKSDB_LIB_DIR ?= $(HOME)/.cache/cairn/rocksdb
-export ROCKSDB_STATIC ?= 1
-endif
+	CAIRN_DRIVER_EXAMPLES=$$work $(NEXTEST) $(WORKSPACE) --test e2e --run-ignored only -- shard_aware_drivers::
+ASYNC_COPIES := $(COMPILE) --quiet $(WORKSPACE) --bin cairn --message-format json | scripts/async-copies
+TEST_CONSOLE := scripts/install-tools console && scripts/console check && scripts/console test $(QUICK_CAIRN)
 
 help::
-	@echo "Build and run"
+	@echo "Start here"
 	@echo "  run                           build and start a single node (psql -p 4327; web console on port 5327)"
+	@echo "  test                          run all tests"
+	@echo "  test T=crash::                run the tests whose names contain this text"
+	@echo "  test P=sql-exec [T=...]       build and run only the tests of one crate"
+	@echo "  test SQL=joins                run only tests/sql/joins.sql"
+	@echo "  check                         format, clippy, unit tests and the SQL corpus; run it before a commit"
+	@echo "  build                         build the optimized server: $(CAIRN)"
+	@echo
+	@echo "Build and run"
 	@echo "  cluster                       build and start three replicas on this machine"
 	@echo "  demo                          build and start a sharded, replicated cluster with a sample load"
-	@echo "  build                         build the server: $(CAIRN)"
+	@echo "  quick                         build the unoptimized server that the tests use: $(QUICK_CAIRN)"
+	@echo "  old-release [OLD=71792aac]    build the server of an earlier commit, for upgrade tests"
 	@echo "  bindings                      build the tarball, the Debian package, the wheel and the npm package in dist/"
 	@echo "  dist                          the same, with profile-guided optimization"
 	@echo "  wasm                          build the package for browsers and Node.js in dist/"
@@ -50,11 +71,7 @@ help::
 	@echo "  console                       format the web console and rebuild its committed bundle"
 	@echo "  doc                           build the documentation of all crates"
 	@echo
-	@echo "Test"
-	@echo "  check                         format, clippy, unit tests and the SQL corpus; run it before a commit"
-	@echo "  test                          run all tests"
-	@echo "  test T=crash::                run the tests whose names contain this text"
-	@echo "  test SQL=joins                run only tests/sql/joins.sql"
+	@echo "Other checks"
 	@echo "  test-bindings [PARTS=python]  check and test the packages only: c, go, python, node, deb"
 	@echo "  test-wasm [PARTS=api.test]    check and test the WebAssembly package; PARTS=measure compares it with PGlite"
 	@echo "  test-drivers                  check and test the shard-aware drivers; CAIRN_TRANSACTIONS=10000 is the long form"
@@ -62,96 +79,129 @@ help::
 	@echo "  plugin-examples               install Rust for WebAssembly; build and test the plugin template and examples"
 	@echo "  record SQL=joins              record PostgreSQL's output for that file"
 	@echo "  smoke                         run a few end-to-end tests against the release build"
-	@echo "  fmt, clippy, ruff             check the formatting; lint the Rust code; lint the Python tests"
+	@echo "  fmt, clippy, ruff             check the formatting; lint the Rust code; lint the Python tests and scripts"
 	@echo "  api [RELEASE=0.3.0]           compare the public Rust items with those of all releases, or record them"
+	@echo "  async-copies                  list the large async functions that several crates compile"
+	@echo "  audit                         check the dependencies' advisories and licences (needs a network)"
 	@echo "  fixture NAME=...              write a data directory that later versions must open"
 
 # Installs missing build dependencies. Debian packages need root or sudo.
 tools:
+	@scripts/check-machine release
 	@scripts/install-tools
 	@scripts/build-rocksdb
 
+quick-tools:
+	@scripts/check-machine quick
+	@scripts/install-tools
+	@$(QUICK) scripts/build-rocksdb quick
+
 # Also installs the client programs and drivers that the tests use.
-test-tools:
+test-tools: quick-tools
 	@scripts/install-tools test
-	@scripts/build-rocksdb
 
 build: tools
 	cargo build --release -p cairn
+	@touch $(CAIRN).d # for scripts/is-current: a changed manifest does not always change the program
+
+quick: quick-tools
+	@$(QUICK) scripts/build-with-progress $(WORKSPACE) --bin cairn
+
+# These start the release build if it is current, and otherwise the quick build.
+ifneq ($(filter run cluster demo,$(MAKECMDGOALS)),)
+HAS_RELEASE := $(shell scripts/is-current $(CAIRN) && echo yes)
+endif
+SERVER := $(if $(HAS_RELEASE),$(CAIRN),$(QUICK_CAIRN))
+run cluster demo: $(if $(HAS_RELEASE),,quick)
 
 run: export CAIRN_HTTP_LISTEN ?= 127.0.0.1:5327
-run: build
-	$(CAIRN) run
+run:
+	$(SERVER) run
 
-cluster: build
-	scripts/cluster $(CAIRN)
+cluster:
+	scripts/cluster $(SERVER)
 
-demo: build
-	scripts/demo $(CAIRN)
+demo:
+	scripts/demo $(SERVER)
 
-# When T starts with the name of an end-to-end module, no other test binary is built.
+OLD ?= 71792aac
+OLD_RELEASES := $(CARGO_TARGET_DIR)/releases
+
+old-release: $(OLD_RELEASES)/$(OLD)/cairn
+	@echo "cairn: the server of $(OLD) is $<"
+
+$(OLD_RELEASES)/%/cairn: | quick-tools
+	@$(QUICK) scripts/build-old-release $* $@
+
 ifdef SQL
 export CAIRN_CORPUS := $(SQL)
 T ?= sql::answers_are_those_of_postgresql
 endif
+# With P, or when T starts with the name of an end-to-end module, no other test program is built.
 T_MODULE = $(if $(findstring ::,$(T)),tests/tests/e2e/$(firstword $(subst ::, ,$(T))))
-TEST_TARGETS = $(if $(and $(T_MODULE),$(wildcard $(T_MODULE).rs $(T_MODULE)/mod.rs)),--test e2e,--tests)
-
-test: test-tools
-	@$(TIMED) "test build" $(FAST) build $(FAST_OPTIONS) --bin cairn $(TEST_TARGETS) $(if $(T),,--lib)
-ifdef T
-	$(NEXTEST) $(TEST_TARGETS) -- $(T)
+ifdef P
+PACKAGE := $(patsubst cairn-cairn%,cairn%,cairn-$(P))
+SELECTED := -p $(PACKAGE) $(SAME_FEATURES) --tests \
+	$(addprefix --features ,$(addsuffix /deliberate-bugs,$(filter cairn-negative cairn-sim-tiers,$(PACKAGE))))
 else
-	@$(TIMED) tests $(NEXTEST) $(TEST_TARGETS) --final-status-level skip
-	@scripts/slowest-tests
+SELECTED := $(WORKSPACE) $(if $(and $(T_MODULE),$(wildcard $(T_MODULE).rs $(T_MODULE)/mod.rs)),--test e2e,--tests)
+endif
+# The tests of these packages start the server.
+SERVER_USERS := cairn cairn-bench-suite cairn-engine-harness cairn-released cairn-tests cairn-workbench
+
+test: test-tools $(if $(filter $(SERVER_USERS),$(PACKAGE)),quick)
+ifneq ($(T)$(P),)
+	@$(COMPILE) $(SELECTED) $(if $(P),,--bin cairn)
+	@$(NEXTEST) $(SELECTED) -- $(T)
+else
+	@$(TIMED) build $(COMPILE) $(SELECTED) --lib --bins --timings
+	@scripts/slowest crates
+	@$(TIMED) tests $(NEXTEST) $(SELECTED) --final-status-level skip
+	@scripts/slowest tests
 	@for part in api bindings drivers console; do scripts/install-tools $$part || exit; done
 	@$(MAKE) --no-print-directory --jobs=2 --output-sync=line test-steps-cargo test-steps-other
 endif
 
 # The last steps of `make test` mostly use one processor each, so they run in two groups. Cargo ignores Make's job limit.
 test-steps-cargo:
-	@$(TIMED) "documentation examples" MAKEFLAGS= MFLAGS= $(FAST) test $(FAST_OPTIONS) --doc --quiet
+	@$(TIMED) "documentation examples" MAKEFLAGS= MFLAGS= $(QUICK) cargo test $(WORKSPACE) --doc --quiet
 	@$(TIMED) drivers MAKEFLAGS= MFLAGS= sh -c '$(TEST_DRIVERS)'
 	@$(TIMED) "released API" MAKEFLAGS= MFLAGS= scripts/released-api
+	@$(TIMED) "copies of async functions" MAKEFLAGS= MFLAGS= sh -c '$(ASYNC_COPIES)'
 
 test-steps-other:
 	@$(TIMED) bindings MAKEFLAGS= MFLAGS= sh -c '$(TEST_BINDINGS)'
 	@$(TIMED) console sh -c '$(TEST_CONSOLE) data security'
 
-# With an end-to-end test among the targets, Cargo selects the same features as for `make test`.
-test-bindings: tools
-	$(FAST) build $(FAST_OPTIONS) --bin cairn --test e2e --lib
+test-bindings: quick-tools
+	@$(COMPILE) $(WORKSPACE) --bin cairn --lib
 	$(TEST_BINDINGS) $(PARTS)
 
-test-drivers: test-tools
-	$(FAST) build $(FAST_OPTIONS) --bin cairn --test e2e
+test-drivers: test-tools quick
 	$(TEST_DRIVERS)
 
-test-console: tools
-	$(FAST) build $(FAST_OPTIONS) --bin cairn --test e2e
+test-console: quick
 	$(TEST_CONSOLE) $(PARTS)
 
-plugin-examples: tools
+plugin-examples: quick
 	@scripts/install-tools wasm
-	$(FAST) build $(FAST_OPTIONS) --bin cairn --test e2e
-	scripts/plugin-examples $(FAST_CAIRN)
+	scripts/plugin-examples $(QUICK_CAIRN)
 
-check: test-tools fmt clippy api
-	$(FAST) build $(FAST_OPTIONS) --bin cairn --test e2e
-	$(NEXTEST) --lib --test e2e -E 'kind(lib) | test(sql::answers_are_those_of_postgresql) | test(/^(tidy|dependencies|one_build)::/)'
+check: test-tools fmt clippy api quick
+	@$(NEXTEST) $(WORKSPACE) --tests \
+		-E 'kind(lib) | test(sql::answers_are_those_of_postgresql) | test(/^(tidy|dependencies|ignored_tests|one_build)::/)'
 
 smoke: test-tools build
-	CAIRN_BIN=$(CAIRN) $(FAST) nextest run $(FAST_OPTIONS) --test e2e \
+	$(QUICK) CAIRN_BIN=$(CAIRN) cargo nextest run $(WORKSPACE) --test e2e \
 		-E 'test(/^(walk|fixture|pgbench)::/) | test(=sql::answers_are_those_of_postgresql)'
 
-record: tools
-	scripts/with-postgres sh -c \
-		'CAIRN_RECORD_PORT=$$CAIRN_COMPARE_PORT $(FAST) test $(FAST_OPTIONS) --test e2e -- --exact sql::answers_are_those_of_postgresql'
+record: quick-tools
+	scripts/with-postgres sh -c 'CAIRN_RECORD_PORT=$$CAIRN_COMPARE_PORT $(E2E_TESTS) --exact sql::answers_are_those_of_postgresql'
 
-# WRITER is the server binary that writes the fixture. The default is this commit's release build.
-fixture: $(if $(WRITER),tools,build)
-	CAIRN_BIN=$(or $(WRITER),$(CAIRN)) CAIRN_FIXTURE=$(NAME) $(FAST) test $(FAST_OPTIONS) --test e2e -- --ignored \
-		$(if $(filter archive-% cluster-% cores-% format-%,$(NAME)),fixture,fixture_objects)::write_a_fixture
+# WRITER is the server binary that writes the fixture. The default is this commit's quick build.
+fixture: $(if $(WRITER),quick-tools,quick)
+	case "$(NAME)" in archive-* | cluster-* | cores-* | format-*) writer='fixture::write_a' ;; *) writer='fixture_objects::write_a' ;; esac; \
+	CAIRN_BIN=$(or $(WRITER),$(QUICK_CAIRN)) CAIRN_FIXTURE=$(NAME) $(E2E_TESTS) --ignored $$writer
 
 api:
 	@scripts/install-tools api
@@ -160,20 +210,28 @@ api:
 fmt:
 	cargo fmt --all --check
 
+TYPED_SCRIPTS := scripts/async-copies scripts/postgres-suite
+
 ruff:
 	@scripts/install-tools api
-	$(TOOLS)/api-python/bin/ruff check --no-cache --select E4,E7,E9,F tests/clients tests/cql tests/drivers tests/kafka
+	$(TOOLS)/api-python/bin/ruff check --no-cache --select E4,E7,E9,F tests/clients tests/cql tests/drivers tests/kafka \
+		$(TYPED_SCRIPTS)
+	$(TOOLS)/api-python/bin/mypy --strict --scripts-are-modules --no-error-summary --cache-dir /dev/null $(TYPED_SCRIPTS)
 
-# CI's test build lints each crate that it compiles (scripts/ci-rustc).
-clippy: tools
-ifdef CI
-	$(FAST) build $(FAST_OPTIONS) --lib --bins --tests --examples --bench '*'
-else
-	$(FAST) clippy $(FAST_OPTIONS) --all-targets -- -D warnings
-endif
+# It shares the quick build's dependencies, but has its own directory for Cargo's links to the final products.
+clippy: quick-tools
+	@$(QUICK) RUSTC_WORKSPACE_WRAPPER="$(CURDIR)/scripts/workspace-clippy" CARGO_BUILD_BUILD_DIR=$(CARGO_TARGET_DIR) \
+		CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/clippy cargo build $(WORKSPACE) --all-targets
 
-doc: tools
-	RUSTDOCFLAGS="-D warnings" cargo doc --release --workspace --no-deps
+async-copies: quick
+	@$(ASYNC_COPIES)
+
+audit:
+	@scripts/install-tools audit
+	cargo deny --workspace check --config .config/deny.toml $(or $(PARTS),advisories licenses)
+
+doc: quick-tools
+	RUSTDOCFLAGS="-D warnings" $(QUICK) cargo doc $(WORKSPACE) --no-deps
 
 include tests/long.mk bench-suite/bench.mk
 
@@ -210,4 +268,4 @@ bindings: tools wasm
 
 .PHONY: help tools test-tools build run cluster demo test test-bindings test-console plugin-examples check smoke record
 .PHONY: fixture api fmt ruff clippy doc dist console bindings drivers test-drivers wasm playground test-wasm
-.PHONY: test-steps-cargo test-steps-other
+.PHONY: quick-tools quick old-release async-copies audit test-steps-cargo test-steps-other

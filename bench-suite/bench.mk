@@ -54,11 +54,11 @@ bench-tools:
 	@scripts/install-tools bench
 
 # Builds the suite and the server together, so that RocksDB is compiled once. The server gets the research engines.
-bench-build: test-tools
+bench-build: tools test-tools
 	cargo build --release -p cairn -p cairn-bench-suite --features cairn/redb-engine,cairn/congee-engine
 
 # Builds the suite without the server. Selecting the server's package gives the dependencies the same features.
-bench-program: test-tools
+bench-program: tools test-tools
 	cargo build --release -p cairn -p cairn-bench-suite --bin bench-suite
 
 # Criterion benchmarks. `--workspace` selects the same features as the tests, so DataFusion is not compiled again.
@@ -142,7 +142,7 @@ bench-quick: bench-build bench-peers $(CARGO_TARGET_DIR)/tpch-0.01/lineitem
 bench-full: bench-build bench-peers $(CARGO_TARGET_DIR)/tpch-1/lineitem
 	@CAIRN_BIN=$(CAIRN) scripts/bench full bench-suite/results
 
-# Unlike bench-build, this measures the server of `make run`. The wheel and the WebAssembly package come from dist/.
+# Unlike bench-build, this measures the server of `make build`. The wheel and the WebAssembly package come from dist/.
 figures: test-tools bench-tools bindings bench-library-build bench-peers
 	@scripts/install-tools tpcds
 	cargo test --release --workspace --test e2e --test it --no-run --message-format json-render-diagnostics \

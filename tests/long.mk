@@ -2,7 +2,7 @@
 
 help::
 	@echo
-	@echo "Long tests (docs/testing.md)"
+	@echo "Long tests (docs/testing.md); the end-to-end ones use the release server, or that of BUILD=quick"
 	@echo "  crash [CAIRN_CRASHES=1000]    kill the server and truncate its WAL under load"
 	@echo "  engine-examples               create, lint, verify and measure the template engine and the fjall engine"
 	@echo "  kafka-crash                   kill the server 200 times while it reads and writes Kafka topics"
@@ -23,6 +23,9 @@ help::
 	@echo "  clients                       test ORMs, migration tools, dbt and PgBouncer against the server"
 	@echo "  cql                           test Cassandra's drivers through failovers, 100,000 statements and 100 kills"
 	@echo "  upgrade [OLD=71792aac]        build an earlier release, and upgrade a cluster from it under load"
+	@echo "  upgrade-protocols             the same from three commits that lack a part of the cluster's protocol"
+	@echo "  expressions CASES=FILE        check a file like those in sql/types/tests/expressions/cases"
+	@echo "  largest-record                write and read a WAL record of 2 GiB"
 	@echo "  torture                       send malformed messages and SQL for about an hour"
 	@echo "  fuzz TARGET=sql [SECONDS=60]  run one fuzzer; FILE=... runs one input"
 	@echo "  fuzz-all [MINUTES=30]         run every fuzzer for this much CPU time"
@@ -46,63 +49,72 @@ help::
 # Long runs draw new inputs each time, unless CAIRN_SEED is set.
 NEW_SEED := CAIRN_SEED=$(or $(CAIRN_SEED),$(shell date +%s))
 
-# Runs end-to-end tests against the release build, for long runs. Append a filter and test harness options.
-E2E := $(NEW_SEED) CAIRN_BIN=$(CAIRN) cargo test --release --workspace --test e2e --
+# Long runs test the release server, or with BUILD=quick the unoptimized one. The tests come from the quick build.
+ifneq ($(filter-out quick release,$(BUILD)),)
+$(error BUILD must be quick or release)
+endif
+LONG_CAIRN := $(if $(filter quick,$(BUILD)),$(QUICK_CAIRN),$(CAIRN))
+
+.PHONY: server
+server: test-tools $(if $(filter quick,$(BUILD)),quick,build)
+
+# Append a filter and test harness options.
+E2E := $(NEW_SEED) CAIRN_BIN=$(LONG_CAIRN) $(E2E_TESTS)
 
 crash: export CAIRN_CRASHES ?= 1000
-crash: build
+crash: server
 	$(E2E) crash:: --nocapture --test-threads=1
 
 kafka-crash: export CAIRN_CRASHES ?= 200
-kafka-crash: build test-tools
+kafka-crash: server
 	$(E2E) kafka::kills --nocapture
 
 faults: export CAIRN_FAULTS ?= 500
-faults: build
+faults: server
 	$(E2E) faults:: --nocapture --test-threads=1
 
-# The test of the checker itself needs a test build, so only `make test` runs it.
-troubles: build
+# The test of the checker itself needs the quick build, so only `make test` runs it.
+troubles: server
 	CAIRN_ROUNDS=$(ROUNDS) $(E2E) troubled_histories::histories_ --nocapture --test-threads=1
 
 .PHONY: kafka-crash handovers partitions
-handovers: build
+handovers: server
 	CAIRN_CORPUS_PARTS=1 CAIRN_HANDOVERS=4 $(E2E) sql::answers_are_the_same_after_a_handover --include-ignored --nocapture
 
 .PHONY: feature-matrix
-feature-matrix: build
+feature-matrix: server
 	CAIRN_ROUNDS=1000 $(E2E) cross_shard_exclusion::
 	$(E2E) --test-threads=1 --ignored feature_matrix_services::
 
 .PHONY: replicated-shards
-replicated-shards: build
+replicated-shards: server
 	CAIRN_SHARDS=4 CAIRN_CRASHES=200 $(E2E) --test-threads=1 --include-ignored replicated_shards::
 
 .PHONY: cluster-size
-cluster-size: build
+cluster-size: server
 	$(E2E) --ignored default_shards::transfers_balance
 	cargo test --release --workspace --test it -- --ignored --nocapture size::hundreds
 
 .PHONY: data-centres
-data-centres: build
+data-centres: server
 	$(E2E) --test-threads=1 --include-ignored --nocapture data_centres::
 
 .PHONY: sharded-reads
-sharded-reads: build
+sharded-reads: server
 	CAIRN_SUMS=10000 CAIRN_CALLS=1000 $(E2E) --test-threads=1 --nocapture sharded_reads::
 
 .PHONY: coordinators
-coordinators: build test-tools
+coordinators: server
 	CAIRN_SECONDS=5 CAIRN_ROUNDS=3 CAIRN_CHANGES=60 CAIRN_BATCHES=20000 CAIRN_CRASHES=200 $(E2E) --test-threads=1 \
 		accepted_sessions:: catalog_leases:: consistent_snapshots:: local_transactions:: sharded_tpc::
 
 partitions: ROUNDS = 10
-partitions: build
+partitions: server
 	@scripts/install-tools network
 	CAIRN_ROUNDS=$(ROUNDS) $(E2E) network_partitions:: --ignored --nocapture
 
 .PHONY: corpus
-corpus: build
+corpus: server
 	CAIRN_CORPUS_PARTS=1 CAIRN_ROUNDS=12 CAIRN_QUERIES=1500 CAIRN_SPREAD_QUERIES=500 CAIRN_REWRITES=150 \
 		$(E2E) sql::answers_are_ random_queries:: columnar:: column_cache::
 	CAIRN_CORPUS_PARTS=1 $(E2E) sql::answers_are_the_same_while_a_shard --ignored --nocapture
@@ -111,48 +123,55 @@ QUERIES ?= 200000
 SPREAD_QUERIES ?= 20000
 
 compare: export CAIRN_REWRITES ?= 150
-compare: build
+compare: server
 	CAIRN_QUERIES=$(QUERIES) CAIRN_SPREAD_QUERIES=$(SPREAD_QUERIES) scripts/with-postgres env $(E2E) random_queries:: --nocapture
+	scripts/with-postgres env $(E2E) --ignored isolation::postgresql_shows
 
 # PostgreSQL's answers are recorded once. Its user must be able to read SOURCE and RECORDING.
 RECORDING ?= /tmp/cairn-postgres-suite
 
 .PHONY: postgres-suite
-postgres-suite: build
+postgres-suite: server
 	@test -d "$(SOURCE)/src/test/regress" || { echo "Set SOURCE to PostgreSQL 15's source tree."; exit 2; }
 	test -e $(RECORDING)/complete || scripts/with-postgres scripts/postgres-suite $(SOURCE) $(RECORDING) record
 	@touch $(RECORDING)/complete
-	CAIRN_TSEARCH_DATA=/usr/share/postgresql/15/tsearch_data scripts/postgres-suite $(SOURCE) $(RECORDING) compare $(CAIRN)
+	CAIRN_TSEARCH_DATA=/usr/share/postgresql/15/tsearch_data scripts/postgres-suite $(SOURCE) $(RECORDING) compare $(LONG_CAIRN)
 
 # The first run installs the clients' packages, which takes a few minutes.
-clients: build
+clients: server
 	@scripts/install-tools clients
 	$(E2E) clients:: --ignored --nocapture
 
 .PHONY: cql
-cql: build
-	@scripts/install-tools test
+cql: server
 	@scripts/install-tools clients
 	CAIRN_STATEMENTS=100000 CAIRN_KILLS=100 $(E2E) cql:: --include-ignored --nocapture --test-threads 1
 
-OLD ?= 71792aac
-OLD_TREE := $(CARGO_TARGET_DIR)/releases/$(OLD)
+CAIRN_OLD_BIN ?= $(OLD_RELEASES)/$(OLD)/cairn
 
-# It has its own target directory, so that it does not replace the current binary.
-$(OLD_TREE)/target/release/cairn:
-	mkdir -p $(OLD_TREE)
-	git archive $(OLD) | tar -x -C $(OLD_TREE)
-	cd $(OLD_TREE) && CARGO_TARGET_DIR=target cargo build --release --locked --bin cairn
-
-CAIRN_OLD_BIN ?= $(OLD_TREE)/target/release/cairn
-
-.PHONY: upgrade
-upgrade: build $(CAIRN_OLD_BIN)
+.PHONY: upgrade upgrade-protocols
+upgrade: server $(CAIRN_OLD_BIN)
 	CAIRN_OLD_BIN=$(CAIRN_OLD_BIN) $(E2E) catalog_leases::upgrade:: --ignored --nocapture
+
+# Each of these tests starts from the last commit that lacks one part of the protocol between instances.
+upgrade-protocols: server $(foreach commit,72988933 b8eb0740 2d5d1185,$(OLD_RELEASES)/$(commit)/cairn)
+	CAIRN_OLD_BIN=$(OLD_RELEASES)/72988933/cairn $(E2E) --ignored an_earlier_coordinator_cannot_skip_a_constraint
+	CAIRN_OLD_BIN=$(OLD_RELEASES)/b8eb0740/cairn $(E2E) --ignored moves_continue_through ddl_becomes_concurrent
+	CAIRN_OLD_BIN=$(OLD_RELEASES)/2d5d1185/cairn $(E2E) --ignored copies_survive_an_upgrade_and_a_failover
+
+.PHONY: largest-record expressions
+largest-record: quick-tools
+	$(QUICK) cargo test -p cairn-wal $(SAME_FEATURES) --lib -- --ignored the_largest_record_goes_through
+
+expressions: quick-tools
+	CASES=$(abspath $(CASES)) $(QUICK) cargo test -p cairn-sql-types $(SAME_FEATURES) --test it -- --ignored expressions::file
 
 SEED ?= 1
 SEEDS ?= 100000
-SIM := cargo run --release -q -p cairn-sim $(if $(findstring policy=,$(TRIM)),--features policies) --
+# `--workspace` selects the same features as `make build`, so no dependency is compiled again. `cargo run` has no such
+# option.
+SIM := cargo build --release -q --workspace --bin sim $(if $(findstring policy=,$(TRIM)),--features cairn-sim/policies) && \
+	$(CARGO_TARGET_DIR)/release/sim
 
 sim:
 	@$(SIM) run $(SEED) $(STEPS) $(PRINT) $(TRIM)
@@ -164,8 +183,7 @@ sim-cluster:
 sim-cluster-campaign:
 	@$(SIM) campaign $(SEEDS) $(FIRST) $(TRIM) cluster
 
-# Simulates a database sharded over several replica sets. `--workspace` selects the same features as the tests, so
-# DataFusion is not compiled again. `cargo run` has no such option.
+# Simulates a database sharded over several replica sets.
 BUILD_SIM_TIERS := cargo build --release -q --workspace --bin sim-tiers
 SIM_TIERS := $(CARGO_TARGET_DIR)/release/sim-tiers
 
@@ -188,11 +206,11 @@ sim-campaign:
 	@$(SIM) campaign $(SEEDS) $(FIRST) $(TRIM)
 
 # The long form of the malformed-input tests. Set CAIRN_SEED to repeat a run.
-torture: test-tools build
+torture: server
 	CAIRN_CORPUS_PARTS=1 CAIRN_MUTATIONS=1000000 CAIRN_TEXTS=100000 $(E2E) mutated_messages:: mutated_sql:: --nocapture --test-threads 1
 
 negative:
-	cargo test --release -p cairn-negative --features deliberate-bugs -- --include-ignored --nocapture
+	cargo test --release -p cairn-negative --features deliberate-bugs -- --include-ignored --nocapture bugs_are_detected without_a_bug
 
 # Memory safety and data race checkers; see docs/testing.md.
 model tsan asan miri:
@@ -207,23 +225,23 @@ MINUTES ?= 60
 
 # POSTGRES_BIN names the programs of another PostgreSQL.
 subscriptions: ROUNDS = 200
-subscriptions:
-	$(NEW_SEED) CAIRN_ROUNDS=$(ROUNDS) cargo test --release --workspace --test e2e -- --nocapture subscriptions:: moving:: live_copy::
+subscriptions: server
+	CAIRN_ROUNDS=$(ROUNDS) $(E2E) --nocapture subscriptions:: moving:: live_copy::
 
 .PHONY: subscription-rates
 subscription-rates: build
 	scripts/subscription-rates $(CAIRN)
 
-publishing:
-	$(NEW_SEED) CAIRN_ROUNDS=1000 CAIRN_CRASHES=200 cargo test --release --workspace --test e2e -- --nocapture publishing::
+publishing: server
+	CAIRN_ROUNDS=1000 CAIRN_CRASHES=200 $(E2E) --nocapture publishing::
 
 .PHONY: distributed-queries
 distributed-queries: PERMILLE ?= 1000
-distributed-queries: build
+distributed-queries: server
 	CAIRN_TPCH_PERMILLE=$(PERMILLE) CAIRN_ROUNDS=3 $(E2E) distributed_queries::measurements:: --include-ignored --nocapture --test-threads 1
 
 .PHONY: rebalancing
-rebalancing:
+rebalancing: server
 	CAIRN_ROWS=100000 CAIRN_DUMPS=12 $(E2E) rebalancing:: resizing:: moved_rows:: --nocapture
 	$(E2E) default_shards:: --skip transfers_balance --ignored --nocapture
 

@@ -34,9 +34,16 @@ const EXIT_DEGRADED: libc::c_int = 3;
 /// Exit code of `cairn status --check` when some data is not served.
 const EXIT_UNAVAILABLE: libc::c_int = 4;
 
+/// The benchmarks refuse a server whose version has this suffix.
+const VERSION: &str = if cfg!(debug_assertions) {
+    concat!(env!("CARGO_PKG_VERSION"), " (unoptimized)")
+} else {
+    env!("CARGO_PKG_VERSION")
+};
+
 /// A PostgreSQL-compatible, in-memory-first SQL database.
 #[derive(Parser)]
-#[command(name = "cairn", version, about, disable_help_subcommand = true)]
+#[command(name = "cairn", version = VERSION, about, disable_help_subcommand = true)]
 struct Cli {
     #[command(subcommand)]
     command: Command,

@@ -55,6 +55,9 @@ pub(crate) fn run(mut options: Options, dump: DumpOptions, linked: &[LinkedPlugi
     options.plugins = plugins::for_node(&config, packages);
     let (event_layer, events) = crate::history::event_channel();
     trace::start(&config, event_layer)?;
+    if cfg!(debug_assertions) {
+        tracing::warn!("this build is unoptimized and several times slower; \"make build\" builds the release server");
+    }
     listener::warn_if_open(&config);
     process::raise_file_limit();
     process::check_limits(config.vinyl_cache.saturating_add(config.vinyl_write_buffer))?;

@@ -36,6 +36,12 @@ pub fn binary() -> PathBuf {
     path
 }
 
+/// Returns whether the binary under test is a release build. The tests themselves are always part of the quick build.
+pub fn is_optimized() -> bool {
+    let version = command(&binary()).arg("--version").output().expect("the cairn binary can be run").stdout;
+    !String::from_utf8_lossy(&version).contains("unoptimized")
+}
+
 /// Returns a command for `program` without the `CAIRN_*` environment variables. They configure the tests, but the
 /// server would read them as its own settings.
 pub fn command(program: &Path) -> Command {

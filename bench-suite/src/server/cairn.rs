@@ -53,6 +53,14 @@ pub fn binary() -> Result<PathBuf, BenchError> {
     found.ok_or_else(|| BenchError::Missing("a release build of cairn (`make build`, or set CAIRN_BIN)".to_owned()))
 }
 
+/// Refuses the quick build, whose times say nothing about the product.
+fn require_optimized(binary: &Path) -> Result<(), BenchError> {
+    if output(Command::new(binary).arg("--version"))?.contains("unoptimized") {
+        return Err(BenchError::io("measure", binary)(std::io::Error::other("it is unoptimized; run `make build`")));
+    }
+    Ok(())
+}
+
 /// Removes the `CAIRN_*` variables, which are meant for the suite but which `cairn` would read as configuration.
 pub(super) fn clear_environment(command: &mut Command) {
     let names = std::env::vars_os().map(|(name, _)| name);
@@ -65,8 +73,12 @@ impl Launch {
     /// Creates `directory` and picks a free port. The data goes into the subdirectory `data`.
     ///
     /// # Errors
-    /// If the directory cannot be created or no port is free.
+    /// If the binary is unoptimized, the directory cannot be created or no port is free.
     pub fn new(binary: &Path, directory: &Path) -> Result<Self, BenchError> {
+        // The suite's own tests run on the quick build, and check no times.
+        if !cfg!(debug_assertions) {
+            require_optimized(binary)?;
+        }
         std::fs::create_dir_all(directory).map_err(BenchError::io("create", directory))?;
         Ok(Self {
             binary: binary.to_owned(),

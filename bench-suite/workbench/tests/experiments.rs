@@ -78,7 +78,7 @@ impl Engine for Faulty {
 }
 
 #[test]
-#[ignore = "the program that the other tests start"]
+#[ignore = "a child process of other tests"]
 fn program() -> ExitCode {
     let Ok(arguments) = std::env::var("WORKBENCH_ARGUMENTS") else { return ExitCode::SUCCESS };
     let faulty = EngineSpec::new("faulty", MEMTX_CODE, |_, settings| {

@@ -63,7 +63,7 @@ fn check(vinyl: &Vinyl, n: u64) {
 
 /// Runs in the child process and writes until it is killed.
 #[test]
-#[ignore = "runs as the child process of a_killed_process_keeps_persisted_data"]
+#[ignore = "a child process of other tests"]
 fn child() {
     let Ok(directory) = std::env::var(DIRECTORY) else { return };
     let vinyl = Vinyl::open(config(), Path::new(&directory)).expect("the directory of the parent");

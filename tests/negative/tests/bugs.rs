@@ -36,7 +36,7 @@ fn frequent_bugs_are_detected() {
 }
 
 #[test]
-#[ignore = "run by `make negative`"]
+#[ignore = "make negative"]
 fn all_bugs_are_detected() {
     let _alone = ONE_AT_A_TIME.lock();
     // The limit on the median applies only to the full set.

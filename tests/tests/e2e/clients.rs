@@ -17,7 +17,7 @@ const NODE: [&str; 5] = ["knex", "typeorm", "sequelize", "drizzle", "node_pg_mig
 const PYTHON: [&str; 6] = ["alembic", "pandas", "peewee", "tortoise", "dbt", "pgbouncer"];
 
 #[test]
-#[ignore = "run by `make clients`"]
+#[ignore = "make clients"]
 fn clients_work_unmodified() {
     let mut failed = Vec::new();
     for (name, command) in scripts(&NODE, &PYTHON) {
@@ -31,7 +31,7 @@ fn clients_work_unmodified() {
 }
 
 #[test]
-#[ignore = "run by `make clients`"]
+#[ignore = "make clients"]
 fn redis_clients_work_unmodified() {
     for (name, mut command) in scripts(&["bullmq"], &["celery", "rq", "django_redis"]) {
         let mut server = Server::prepare(&[]);
@@ -42,7 +42,7 @@ fn redis_clients_work_unmodified() {
 }
 
 #[test]
-#[ignore = "run by `make clients`"]
+#[ignore = "make clients"]
 fn socket_io_spans_three_replicas() {
     let mut cluster = cairn_tests::Cluster::default();
     let urls = [(); 3].map(|()| {
@@ -58,7 +58,7 @@ fn socket_io_spans_three_replicas() {
 /// Each consumer creates its slot if necessary and prints `ready`. It prints the ids that are inserted into `item` up to
 /// its argument, confirms them, and exits.
 #[test]
-#[ignore = "run by `make clients`"]
+#[ignore = "make clients"]
 fn replication_consumers_continue_after_a_failover() {
     let offsets = tempfile::tempdir().unwrap();
     let consumers = || {
@@ -109,7 +109,7 @@ fn consume(server: &Server, command: Command, id: u32) -> Vec<u32> {
 /// Checks every schema that a client or a driver creates, with its rows, just before the script drops a part of it.
 /// `CAIRN_CLIENT` selects scripts by name.
 #[test]
-#[ignore = "run by `make clients`"]
+#[ignore = "make clients"]
 fn client_schemas_survive_cairn_dump() {
     let only = std::env::var("CAIRN_CLIENT").unwrap_or_default();
     let mut all = scripts(&NODE, &PYTHON);

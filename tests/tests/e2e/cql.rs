@@ -135,7 +135,7 @@ fn survives_a_failover(cluster: &mut Cluster, addresses: [SocketAddr; 3], comman
 }
 
 #[test]
-#[ignore = "run by `make cql`"]
+#[ignore = "make cql"]
 fn python_programs_survive_a_failover() {
     let (mut cluster, addresses) = start_cluster();
     let survivor = survives_a_failover(&mut cluster, addresses, python("failover"));
@@ -145,14 +145,14 @@ fn python_programs_survive_a_failover() {
 }
 
 #[test]
-#[ignore = "run by `make cql`"]
+#[ignore = "make cql"]
 fn open_sessions_of_cqlsh_and_the_mapper_survive_a_failover() {
     let (mut cluster, addresses) = start_cluster();
     survives_a_failover(&mut cluster, addresses, python("failover_tools"));
 }
 
 #[test]
-#[ignore = "run by `make cql`"]
+#[ignore = "make cql"]
 fn the_node_and_go_drivers_survive_a_failover() {
     let (mut node, mut go) = (Command::new("node"), Command::new("go"));
     node.arg(tools::tool("node/cassandra.js"));
@@ -164,7 +164,7 @@ fn the_node_and_go_drivers_survive_a_failover() {
 }
 
 #[test]
-#[ignore = "run by `make cql`"]
+#[ignore = "make cql"]
 fn measure_the_cpu_time_of_an_insert() {
     let ((server, address), mut script) = (start(Server::prepare(&[])), python("insert_cpu"));
     script.env("SERVER_PID", server.pid().to_string());

@@ -94,7 +94,7 @@ pub(crate) fn write_fixture(name: &str) {
 
 /// `CAIRN_OLD_BIN` must be a release from 0.2.0 to `72988933`.
 #[test]
-#[ignore = "needs an earlier release in CAIRN_OLD_BIN"]
+#[ignore = "needs an earlier release: make upgrade-protocols"]
 fn an_earlier_coordinator_cannot_skip_a_constraint() {
     let old = std::path::PathBuf::from(std::env::var("CAIRN_OLD_BIN").expect("CAIRN_OLD_BIN is set"));
     let mut cluster = Cluster::with_coordinators(1, 2);

@@ -155,7 +155,7 @@ fn escape(value: String) -> String {
 
 /// Writes a fixture: see `tests/fixtures/README.md`.
 #[test]
-#[ignore = "writes the fixture that CAIRN_FIXTURE names"]
+#[ignore = "make fixture"]
 fn write_a_fixture() {
     let name = std::env::var("CAIRN_FIXTURE").expect("CAIRN_FIXTURE names the new fixture");
     assert!(!names().contains(&name), "{name} exists, and what exists never changes");

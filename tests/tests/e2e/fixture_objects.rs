@@ -543,7 +543,7 @@ fn a_released_archive_of_a_sharded_cluster_is_restored() {
 }
 
 #[test]
-#[ignore = "run by `make fixture`"]
+#[ignore = "make fixture"]
 fn write_a_fixture() {
     let name = std::env::var("CAIRN_FIXTURE").expect("CAIRN_FIXTURE names the new fixture");
     match name.split('-').next() {

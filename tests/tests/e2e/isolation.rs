@@ -6,7 +6,7 @@
 //! are either the same table or two tables in different engines.
 //!
 //! The scripts themselves are tested in two ways. They must detect anomalies when validation is deliberately broken,
-//! and with `CAIRN_ISOLATION_PORT` they must observe every anomaly that PostgreSQL's weaker levels allow.
+//! and under `make compare` they must observe every anomaly that PostgreSQL's weaker levels allow.
 //!
 //! A step ends when the server responds or shows the session waiting for a lock. In that case the script continues and
 //! collects the result later.
@@ -79,9 +79,9 @@ fn without_validation_of_ranges_the_scripts_see_phantoms() {
 
 /// Each script must observe its anomaly on PostgreSQL at the levels that allow it.
 #[test]
-#[ignore = "needs a PostgreSQL, at CAIRN_ISOLATION_PORT"]
+#[ignore = "needs PostgreSQL: make compare"]
 fn postgresql_shows_what_its_levels_allow() {
-    let port = std::env::var("CAIRN_ISOLATION_PORT").expect("CAIRN_ISOLATION_PORT names a PostgreSQL");
+    let port = std::env::var("CAIRN_COMPARE_PORT").expect("CAIRN_COMPARE_PORT names a PostgreSQL");
     let seen = seen(port.parse().expect("a port"), ["", ""], &LEVELS);
     for (name, prevented_from, _) in ANOMALIES {
         for (strength, level) in LEVELS.into_iter().enumerate() {

@@ -324,7 +324,7 @@ fn every_page_of_the_user_guide_is_tested() {
 #[test]
 fn named_make_targets_exist() {
     let makefile = ["Makefile", "tests/long.mk", "bench-suite/bench.mk"].map(read).concat();
-    assert!(makefile.contains("\nrun: build\n\t$(CAIRN) run\n"), "`make run` is no longer `cairn run`");
+    assert!(makefile.contains("\nrun:\n\t$(SERVER) run\n"), "`make run` is no longer `cairn run`");
     for &(page, _) in PAGES {
         let text = read(page);
         let inline = text.split("`make ").skip(1);

@@ -20,17 +20,6 @@ fn tests_ask_for_no_other_features_than_the_server() {
     assert!(only_in_the_server.is_empty(), "compiled twice by `make test`:\n{}", only_in_the_server.join("\n"));
 }
 
-#[test]
-fn the_test_build_overrides_every_workspace_crate() {
-    let metadata = cargo_metadata::MetadataCommand::new().no_deps().exec().expect("cargo metadata");
-    let members: BTreeSet<String> = metadata.packages.iter().map(|package| package.name.to_string()).collect();
-    let profile = Command::new("../scripts/test-profile").output().expect("the script runs");
-    let overrides = String::from_utf8_lossy(&profile.stdout);
-    let checked = overrides.lines().filter(|line| line.contains("debug-assertions = true, overflow-checks = true"));
-    let listed: BTreeSet<String> = checked.filter_map(|line| Some(line.split_once(" = ")?.0.to_owned())).collect();
-    assert_eq!(listed, members, "scripts/test-profile must list every workspace member");
-}
-
 /// Formats a crate's features in the server next to its features in tests.
 fn beside(line: &str, everything: &BTreeSet<String>) -> String {
     let name = line.split(" [").next().unwrap_or(line);

@@ -239,7 +239,7 @@ fn an_event_trigger_leaves_a_build_concurrent() {
 }
 
 #[test]
-#[ignore = "needs release b8eb0740 in CAIRN_OLD_BIN"]
+#[ignore = "needs b8eb0740: make upgrade-protocols"]
 fn ddl_becomes_concurrent_at_the_end_of_an_upgrade() {
     let old = std::path::PathBuf::from(std::env::var_os("CAIRN_OLD_BIN").expect("CAIRN_OLD_BIN is set"));
     let mut cluster = Cluster::default();

@@ -30,7 +30,7 @@ fn recursion_is_limited_by_the_stack() {
         create function by_plpgsql(n int) returns int language plpgsql
             as 'begin perform from t; if n = 0 then return 0; end if; return 1 + by_plpgsql(n - 1); end'");
     // An unoptimized build uses about 200 KB of stack per call.
-    let depth = if cfg!(debug_assertions) { "100" } else { "500" };
+    let depth = if cairn_tests::server::is_optimized() { "500" } else { "100" };
     for function in ["by_sql", "by_plpgsql"] {
         assert_eq!(client.ok(&format!("select {function}({depth})")).text(), depth);
         assert_eq!(client.err(&format!("select {function}(-1)")), "54001");

@@ -331,7 +331,7 @@ fn a_table_that_is_newer_than_the_snapshot_does_not_appear_empty() {
 }
 
 #[test]
-#[ignore = "needs release 2d5d1185 in CAIRN_OLD_BIN"]
+#[ignore = "needs 2d5d1185: make upgrade-protocols"]
 fn copies_survive_an_upgrade_and_a_failover() {
     let old = std::path::PathBuf::from(std::env::var_os("CAIRN_OLD_BIN").expect("CAIRN_OLD_BIN is set"));
     let mut cluster = Cluster::default();

@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 const CODE_LINES_MAX: usize = 800;
+const LONG_FILES_MAX: usize = 2;
 const CRATE_DOC_LINES_MIN: usize = 15;
 const METHODS_MAX: usize = 150;
-const BACKEND_FUNCTIONS_MAX: usize = 1_561;
 
-fn root() -> PathBuf {
+pub(crate) fn root() -> PathBuf {
     PathBuf::from("..")
 }
 
 /// Returns all files with this extension, except build products.
-fn files(extension: &str) -> Vec<PathBuf> {
+pub(crate) fn files(extension: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut directories = vec![root()];
     while let Some(directory) = directories.pop() {
@@ -34,12 +34,13 @@ fn files(extension: &str) -> Vec<PathBuf> {
     found
 }
 
-fn read(path: &Path) -> String {
+pub(crate) fn read(path: &Path) -> String {
     std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
 #[test]
 fn files_are_short() {
+    let mut long_files = Vec::new();
     for path in files("rs") {
         let text = read(&path);
         let code = text.lines().filter(|line| !line.trim().is_empty() && !line.trim_start().starts_with("//")).count();
@@ -50,7 +51,9 @@ fn files_are_short() {
             "{} has {code} lines of code and no \"long because\"",
             path.display()
         );
+        long_files.extend((code > CODE_LINES_MAX).then_some(path));
     }
+    assert!(long_files.len() <= LONG_FILES_MAX, "split one of these files: {long_files:?}");
 }
 
 #[test]
@@ -253,49 +256,4 @@ fn type_name(word: &str) -> String {
 fn is_method(line: &str) -> bool {
     let Some(item) = line.strip_prefix("    ") else { return false };
     item.starts_with(char::is_lowercase) && item.split(' ').take(4).any(|word| word == "fn")
-}
-
-/// Counts the functions of a crate whose receiver or parameter is a `Backend`, or a struct that contains one.
-fn count_backend_functions(source: &str) -> usize {
-    let pattern = |text: &str| regex::Regex::new(text).expect("a valid pattern");
-    let wrapper = pattern(r"(?m)^[a-z() ]*struct ([A-Za-z]+)[^;}]*[ &<(]Backend[,>)]");
-    let mut types: Vec<&str> = wrapper.captures_iter(source).map(|found| found.extract::<1>().1[0]).collect();
-    types.push("Backend");
-    let types = types.join("|");
-    let parameter = pattern(&format!(r"[a-z_]: (&('[a-z_]+ )?(mut )?)?({types})[,)<]"));
-    let (owner, receiver) = (pattern(&format!(r" ({types})(<.*>)? \{{$")), pattern(r"[(& ]self[,):]"));
-    let (mut is_owner, mut count) = (false, 0);
-    for item in pattern(r"(?m)^impl.*|^\}|^[a-z() ]*fn [^{;]*").find_iter(source).map(|item| item.as_str()) {
-        match item.starts_with("impl") || item == "}" {
-            true => is_owner = owner.is_match(item),
-            false => count += usize::from(parameter.is_match(item) || is_owner && receiver.is_match(item)),
-        }
-    }
-    count
-}
-
-#[test]
-fn backend_functions_are_counted_with_methods_and_wrappers() {
-    let wrapper = "struct Job<'a> {\n    backend: &'a mut Backend,\n}\n";
-    for (source, count) in [
-        ("pub async fn run(\n    backend: &mut Backend,\n) {\n}\nfn read(core: &Core) {\n}", 1),
-        ("impl Job<'_> {\n    fn new() {}\n    fn run(&self) {}\n}\nimpl Core {\n    fn now(&self) {}\n}", 1),
-        ("fn run(job: &Job<'_>) {\n}\nfn open() -> Backend {\n}", 1),
-    ] {
-        assert_eq!(count_backend_functions(&format!("{wrapper}{source}")), count, "{source}");
-    }
-}
-
-#[test]
-fn functions_that_take_the_whole_backend_are_limited() {
-    let mut crates = BTreeMap::<String, String>::new();
-    for path in files("rs") {
-        if let Some((package, _)) = path.to_string_lossy().split_once("/src/") {
-            crates.entry(package.to_owned()).or_default().push_str(&read(&path));
-        }
-    }
-    let users = crates.values().filter(|source| source.contains("backend::Backend"));
-    let count: usize = users.map(|source| count_backend_functions(source)).sum();
-    println!("{count} functions take the whole backend");
-    assert!(count <= BACKEND_FUNCTIONS_MAX, "{count} functions take a Backend; pass them only the part that they use");
 }

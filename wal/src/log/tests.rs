@@ -481,7 +481,7 @@ fn real_files_on_every_device() {
 
 /// Takes several seconds and gigabytes, so it runs only on request.
 #[test]
-#[ignore = "writes 2 GiB"]
+#[ignore = "writes 2 GiB: make largest-record"]
 fn the_largest_record_goes_through() {
     let temporary = tempfile::tempdir().expect("a temporary directory");
     let place =

@@ -58,7 +58,7 @@ fn a_bug_of_the_environment() {
 }
 
 #[test]
-#[ignore = "a bug of the reader: it must fail"]
+#[ignore = "a bug of the reader, which must fail: make model"]
 fn a_reader_that_does_not_pin() {
     scene(|| None);
 }

@@ -55,9 +55,9 @@ macro_rules! suites {
 
 suites! { arithmetic arrays calls casts geometry json datetime operators pattern_shapes patterns strings templates }
 
-/// Checks any other file of this form: `CASES=/path cargo test --test it -- --ignored expressions`.
+/// Checks any other file of this form: `make expressions CASES=/path`.
 #[test]
-#[ignore = "needs a file of cases, named by the environment variable CASES"]
+#[ignore = "needs a file of cases: make expressions"]
 fn file() {
     let path = std::env::var("CASES").expect("CASES names a file");
     check(&path, &std::fs::read_to_string(&path).expect("a readable file"));

@@ -138,7 +138,7 @@ fn stored_moves_continue() {
 }
 
 #[test]
-#[ignore = "needs release b8eb0740 in CAIRN_OLD_BIN"]
+#[ignore = "needs b8eb0740: make upgrade-protocols"]
 fn moves_continue_through_a_rolling_upgrade() {
     let old = PathBuf::from(std::env::var_os("CAIRN_OLD_BIN").expect("CAIRN_OLD_BIN names the earlier release"));
     let mut cluster = Cluster::default();

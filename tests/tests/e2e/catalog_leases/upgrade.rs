@@ -45,7 +45,7 @@ fn leave_prepared(cluster: &mut Cluster, leader: usize) {
 }
 
 #[test]
-#[ignore = "needs the binary of an earlier release: run `make upgrade`"]
+#[ignore = "needs an earlier release: make upgrade"]
 fn a_rolling_upgrade_loses_nothing() {
     let old = PathBuf::from(std::env::var_os("CAIRN_OLD_BIN").expect("CAIRN_OLD_BIN names the earlier release"));
     let mut cluster = Cluster::default();
@@ -104,7 +104,7 @@ fn a_rolling_upgrade_loses_nothing() {
 }
 
 #[test]
-#[ignore = "needs the binary of an earlier release: run `make upgrade`"]
+#[ignore = "needs an earlier release: make upgrade"]
 fn new_kinds_of_object_wait_for_the_last_instance() {
     const GATED: [&str; 8] = [
         "create table typed of pair",
