@@ -13,6 +13,11 @@ const LACKS_IDENTITY: &str = "c.relkind = 'r' AND c.relreplident <> 'f' AND NOT 
     WHERE i.indrelid = c.oid AND i.indimmediate
         AND (c.relreplident = 'd' AND i.indisprimary OR c.relreplident = 'i' AND i.indisreplident))";
 
+/// The generated columns `a` of the index that identifies the rows of table `c`.
+const GENERATED_IN_IDENTITY: &str = "SELECT FROM pg_index i JOIN pg_attribute a ON a.attrelid = i.indrelid
+    AND a.attnum = ANY ((i.indkey::int2[])[0:i.indnkeyatts - 1]) AND a.attgenerated <> ''
+    WHERE i.indrelid = c.oid AND CASE c.relreplident WHEN 'i' THEN i.indisreplident ELSE i.indisprimary END";
+
 /// Describes the objects of a database, in terms on which PostgreSQL and Cairn agree.
 pub(crate) fn objects(database: &mut Database) -> Result<BTreeSet<String>> {
     let (relations, fence) = (relations(), fence::NAME);
@@ -59,7 +64,40 @@ impl Link {
                  add a primary key, or run ALTER TABLE {table} REPLICA IDENTITY FULL"
             ));
         }
+        // Cairn sends the whole row of such a table.
+        let partial_key =
+            format!("c.relkind = 'r' AND c.relreplident IN ('d', 'i') AND EXISTS ({GENERATED_IN_IDENTITY})");
+        for table in if source.is_cairn { Vec::new() } else { source.relations_where(&partial_key)? } {
+            problems.push(format!(
+                "the key of table {table} has a generated column, so its changes would not identify a row: run ALTER \
+                 TABLE {table} REPLICA IDENTITY USING INDEX with another unique index, or REPLICA IDENTITY FULL"
+            ));
+        }
+        let virtual_column = "c.relkind = 'r' AND c.relreplident = 'f'
+            AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attgenerated = 'v' AND NOT attisdropped)";
+        for table in if source.is_cairn { Vec::new() } else { source.relations_where(virtual_column)? } {
+            problems.push(format!(
+                "table {table} has a virtual column and REPLICA IDENTITY FULL, so its updates and deletes would fail \
+                 once it is published: add a primary key, and run ALTER TABLE {table} REPLICA IDENTITY DEFAULT"
+            ));
+        }
         Ok(problems)
+    }
+
+    /// Fails if the source could not apply the target's changes after a switch.
+    pub(crate) fn check_way_back(&mut self) -> Result<()> {
+        let mut problems = Vec::new();
+        if !self.source.is_cairn {
+            for table in
+                self.source.relations_where(&format!("c.relkind = 'r' AND EXISTS ({GENERATED_IN_IDENTITY})"))?
+            {
+                problems.push(format!(
+                    "the key of table {table} has a generated column, so PostgreSQL could not apply its updates: run \
+                     ALTER TABLE {table} REPLICA IDENTITY USING INDEX on both sides, with another unique index"
+                ));
+            }
+        }
+        self.require_none(&problems, "there would be no way back", "Correct the problems above, or add --no-way-back.")
     }
 
     pub(crate) fn check_replicable(&mut self) -> Result<()> {

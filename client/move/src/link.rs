@@ -151,6 +151,10 @@ impl Link {
             source.execute(&format!("CREATE PUBLICATION {name} {scope}"))?;
         }
         let tables = sql::list(source.tables()?.iter().map(|table| format!("ONLY {table}")));
+        // Otherwise PostgreSQL 18 refuses to update a table whose replica identity has a generated column.
+        if !source.is_cairn && sql::major_version(&source.connection) >= 18 {
+            source.execute(&format!("ALTER PUBLICATION {name} SET (publish_generated_columns = stored)"))?;
+        }
         if self.kind == Kind::Move && !tables.is_empty() {
             source.execute(&format!("ALTER PUBLICATION {name} SET TABLE {tables}"))?;
         }

@@ -25,6 +25,9 @@ impl Link {
             self.print(format!("Already switched: {} accepts writes. No checksums were compared.", self.target));
             return Ok(());
         }
+        if way_back {
+            self.check_way_back()?;
+        }
         self.check_switch()?;
         let mut readers = [Database::open(&self.source.endpoint)?, Database::open(&self.target.endpoint)?];
         let (paused, tables) = match self.pause(way_back, &mut readers) {

@@ -176,7 +176,11 @@ impl Table {
 /// Returns whether whole rows identify a table's rows. A publication with DDL uses them for tables without a key.
 pub fn has_full_identity(catalog: &Catalog, table: &Table) -> bool {
     table.replica_identity == ReplicaIdentity::Full
-        || catalog.publications.iter().any(|own| own.ddl) && table.replica_identity_index().is_none()
+        || match table.replica_identity_index() {
+            None => catalog.publications.iter().any(|own| own.ddl),
+            // The stream has no generated columns, and the rest of the key does not identify a row.
+            Some((_, key)) => table.live_columns().any(|(at, column)| column.generated && key.contains(&at)),
+        }
 }
 
 /// Fails if subscribers could not apply an UPDATE or DELETE of this table.

@@ -204,3 +204,18 @@ fn a_copy_can_have_another_number_of_shards() {
     green.connect().ok("insert into t (note) values ('b'); update u set m = 1 where n = 2");
     assert_equal_dumps(&green, &blue);
 }
+
+#[test]
+fn a_key_with_a_generated_column_changes_the_right_row() {
+    let (blue, green) = (Server::start(&[]), Server::start(&[]));
+    let mut source = blue.connect();
+    source.ok("create table a (shop int, email text, folded text generated always as (lower(email)) stored,
+            primary key (shop, folded));
+        create table b (n int, twice int generated always as (n * 2) stored primary key);
+        insert into a select 1, 'U' || g from generate_series(1, 4) g; insert into b values (1), (2), (3)");
+    succeeds(&mut copier(&blue, &green, &[]));
+    source.ok("delete from a where folded = 'u3'; update a set email = 'V' where folded = 'u2';
+        delete from b where twice = 4; update b set n = 7 where n = 3");
+    assert_equal_dumps(&blue, &green);
+    assert_eq!(green.connect().ok("select email from a order by 1").text(), "U1;U4;V");
+}

@@ -223,3 +223,46 @@ fn baselines_of_released_versions_show_only_real_changes() {
         assert_eq!(problems.matches("lacks a change to").count(), 3, "{problems}");
     }
 }
+
+const GENERATED_KEY: &str =
+    "create table a (shop int, email text, folded text generated always as (lower(email)) stored,
+    primary key (shop, folded))";
+const ROWS_OF_A: &str = "insert into a select 1, 'U' || g from generate_series(1, 4) g";
+
+#[test]
+fn a_key_with_a_generated_column_needs_a_full_identity() {
+    let (postgres, server) = (Postgres::start(), Server::start(&[]));
+    let mover = |flags: &[&str]| mover(&postgres, "postgres", &server, flags);
+    let mut source = postgres.connect();
+    source.ok(&format!("{GENERATED_KEY}; {ROWS_OF_A}"));
+    assert!(
+        fails(&mut mover(&["--check"]), "cannot move yet").contains("key of table public.a has a generated column")
+    );
+    source.ok("alter table a replica identity full");
+    succeeds(&mut mover(&[]));
+    source.ok("delete from a where folded = 'u3'; update a set email = 'V' where folded = 'u2';
+        insert into a select 2, 'W' || g from generate_series(1, 60) g");
+    until(
+        &mut server.connect(),
+        "select count(*), string_agg(folded, '' order by email) filter (where shop = 1) from a",
+        "63,u1u4v",
+    );
+    fails(&mut mover(&["--switch"]), "there would be no way back");
+    assert!(succeeds(&mut mover(&["--switch", "--no-way-back"])).contains("are equal"));
+}
+
+#[test]
+fn a_partial_key_stops_a_subscription() {
+    let (postgres, server) = (Postgres::start(), Server::start(&[]));
+    let (mut source, mut target) = (postgres.connect(), server.connect());
+    // PostgreSQL 18 refuses the delete unless it publishes the column.
+    let is_18 = source.ok("select current_setting('server_version_num')::int >= 180000").text() == "t";
+    let options = if is_18 { "with (publish_generated_columns = stored)" } else { "" };
+    source.ok(&format!("{GENERATED_KEY}; {ROWS_OF_A}; create publication p for table a {options}"));
+    target.ok(GENERATED_KEY);
+    target.ok(&format!("create subscription s connection '{}?dbname=postgres' publication p", postgres.url()));
+    until(&mut target, "select count(*) from a", "4");
+    source.ok("delete from a where folded = 'u3'");
+    until(&mut target, "select last_error ~ 'matches more than one row' from cairn_subscription", "t");
+    assert_eq!(target.ok("select count(*) from a").text(), "4");
+}

@@ -48,11 +48,11 @@ pub(crate) struct Table {
     /// The published columns in the source's order, and then the other local ones that are not generated.
     columns: Vec<Column>,
     published: usize,
+    /// The positions in the source's tuples of the columns that this table generates itself, in ascending order.
+    generated: Vec<usize>,
     /// The columns that find a row.
     key: Vec<usize>,
-    /// Whether they include the local primary key. Otherwise only one of the matching rows is changed.
-    is_key_unique: bool,
-    /// Whether the key is the whole row.
+    /// Whether the key is the whole row. Only then are several matching rows interchangeable.
     is_key_full: bool,
 }
 
@@ -78,9 +78,10 @@ impl Table {
         if state.is_empty() && !takes_all {
             return Ok(None);
         }
-        let (mut others, mut key_length) = (Vec::<Column>::new(), 0);
+        let (mut others, mut generated_names, mut key_length) = (Vec::<Column>::new(), Vec::new(), 0);
         for [column, type_name, identity, generated, primary, indexed] in sql::rows(local, COLUMNS, &[&name])? {
             key_length += usize::from(primary == "t");
+            generated_names.extend((!generated.is_empty()).then(|| column.clone()));
             others.extend(generated.is_empty().then(|| Column {
                 name: quote_identifier(&column),
                 type_name,
@@ -90,20 +91,30 @@ impl Table {
             }));
         }
         let (mut columns, is_ready) = (Vec::new(), matches!(state.as_str(), "r" | ""));
-        for wanted in remote.columns.iter().filter(|_| is_ready).map(|column| quote_identifier(&column.name)) {
+        let (generated, stored): (Vec<usize>, Vec<usize>) =
+            (0..remote.columns.len()).partition(|at| generated_names.contains(&remote.columns[*at].name));
+        for wanted in stored.iter().filter(|_| is_ready).map(|at| quote_identifier(&remote.columns[*at].name)) {
             let at = others.iter().position(|column| column.name == wanted);
             let at = at.ok_or_else(|| mismatch(format!("is missing replicated column: {wanted}")))?;
             columns.push(others.swap_remove(at));
         }
         let published = columns.len();
-        let mut key: Vec<usize> = (0..published).filter(|at| remote.columns[*at].is_key).collect();
+        let mut key: Vec<usize> = (0..published).filter(|at| remote.columns[stored[*at]].is_key).collect();
         let is_key_unique =
             key_length > 0 && key.iter().filter(|at| columns[**at].is_primary_key).count() == key_length;
         key.retain(|at| !is_key_unique || columns[*at].is_primary_key);
         columns.extend(others);
         let is_key_full = remote.identity == b'f' && !is_key_unique;
         let target = if kind == "p" { name.clone() } else { format!("ONLY {name}") };
-        Ok(Some(Self { name, target, is_ready, columns, published, key, is_key_unique, is_key_full }))
+        Ok(Some(Self { name, target, is_ready, columns, published, generated, key, is_key_full }))
+    }
+
+    /// Removes the values of generated columns, which PostgreSQL 18 can send.
+    pub(crate) fn drop_generated(&self, change: &mut Change) {
+        for tuple in change.old.iter_mut().chain([&mut change.new]) {
+            let length = tuple.len();
+            self.generated.iter().rev().filter(|at| **at < length).for_each(|at| drop(tuple.remove(*at)));
+        }
     }
 
     /// Fails if a change does not fit the table's description.
@@ -184,9 +195,10 @@ impl Table {
             }
         }
         let condition = if terms.is_empty() { "true".to_owned() } else { terms.join(" AND ") };
-        match self.is_key_unique {
-            true => condition,
-            false => format!("{condition} AND ctid = (SELECT ctid FROM {} WHERE {condition} LIMIT 1)", self.target),
+        // Any other key may lack a column. If it matches several rows, the writer stops.
+        match self.is_key_full {
+            false => condition,
+            true => format!("{condition} AND ctid = (SELECT ctid FROM {} WHERE {condition} LIMIT 1)", self.target),
         }
     }
 

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::{Buf, Bytes};
-use cairn_client::{Connection, Error, Event, Response, Result, quote_literal};
+use cairn_client::{Connection, Error, Event, Response, Result, quote_identifier, quote_literal};
 
 use crate::apply::Goal;
 use crate::logical::connect_as_replica;
@@ -146,6 +146,7 @@ pub(crate) fn copy_pending_tables(
                 Error::new("42704", format!("table {} is no longer published", table.name))
                     .with_hint("Run ALTER SUBSCRIPTION ... REFRESH PUBLICATION.")
             })?;
+            let published = &without_generated(&mut local, &table.name, published)?;
             let mut rows = source.simple_query(&copy_out_statement(&table.name, published))?;
             if let Err(error) = table.load(worker, &mut rows, published, &mut local, progress) {
                 // Otherwise dropping `rows` would read the rest of the table.
@@ -164,6 +165,14 @@ pub(crate) fn copy_pending_tables(
     failure.into_inner().map_or(Ok(()), Err)?;
     worker.report(|status| (status.is_copying, status.error) = (false, None));
     Ok(())
+}
+
+/// Omits the published columns that the local table generates itself.
+fn without_generated(local: &mut Connection, name: &str, published: &Published) -> Result<Published> {
+    let query = "SELECT attname FROM pg_attribute WHERE attrelid = $1::text::regclass AND attgenerated <> ''";
+    let generated: Vec<String> = sql::column(local, query, &[name])?.iter().map(|it| quote_identifier(it)).collect();
+    let columns = published.columns.iter().filter(|column| !generated.contains(column)).cloned().collect();
+    Ok(Published { columns, filter: published.filter.clone(), ..*published })
 }
 
 fn copy_out_statement(name: &str, published: &Published) -> String {

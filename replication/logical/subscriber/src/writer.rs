@@ -84,7 +84,8 @@ impl<'a> Writer<'a> {
         let Some(table) = self.table(relation)?.filter(|(_, table)| table.is_ready) else { return Ok(()) };
         let size = |value: &Value| size_of::<Value>() + value.text().map_or(0, str::len);
         self.pending_bytes += old.iter().flatten().chain(&new).map(size).sum::<usize>();
-        let change = Change { operation, old, new };
+        let mut change = Change { operation, old, new };
+        table.1.drop_generated(&mut change);
         table.1.check(&change)?;
         self.pending.push((table, change));
         if self.pending.len() >= PENDING_CHANGES_MAX || self.pending_bytes >= PENDING_BYTES_MAX {
@@ -168,7 +169,9 @@ impl<'a> Writer<'a> {
                 (Ok(None), _) => return Ok(()),
                 (Ok(Some(Event::Complete(tag))), Some((table, change))) if tag.rows() > Some(1) => {
                     let error = Error::new("21000", "a change matches more than one row");
-                    return Err(error.with_context(table.describe(change)).with_hint("Give the table a primary key."));
+                    let hint = "If the publisher's key has a generated column, set REPLICA IDENTITY FULL there and \
+                        copy the table again. Otherwise give the local table the publisher's key.";
+                    return Err(error.with_context(table.describe(change)).with_hint(hint));
                 }
                 (Ok(Some(Event::Complete(tag))), _) => {
                     *(if tag.rows() == Some(0) { &mut self.missing } else { &mut self.applied }) += 1;
