@@ -64,6 +64,17 @@ impl Link {
                  add a primary key, or run ALTER TABLE {table} REPLICA IDENTITY FULL"
             ));
         }
+        let triggers = format!(
+            "SELECT quote_ident(tgname), c.name FROM {} JOIN pg_trigger ON tgrelid = c.oid
+            WHERE tgenabled IN ('A', 'R') AND NOT tgisinternal ORDER BY 2, 1",
+            relations()
+        );
+        for [trigger, table] in source.rows(&triggers, &[])? {
+            problems.push(format!(
+                "trigger {trigger} on {table} would fire on the following side, and make its rows differ: run ALTER \
+                 TABLE {table} ENABLE TRIGGER {trigger}, or disable it"
+            ));
+        }
         // Cairn sends the whole row of such a table.
         let partial_key =
             format!("c.relkind = 'r' AND c.relreplident IN ('d', 'i') AND EXISTS ({GENERATED_IN_IDENTITY})");

@@ -266,3 +266,17 @@ fn a_partial_key_stops_a_subscription() {
     until(&mut target, "select last_error ~ 'matches more than one row' from cairn_subscription", "t");
     assert_eq!(target.ok("select count(*) from a").text(), "4");
 }
+
+#[test]
+fn triggers_that_fire_on_a_replica_are_named() {
+    let (postgres, server) = (Postgres::start(), Server::start(&[]));
+    let check = || mover(&postgres, "postgres", &server, &["--check"]);
+    postgres.connect().ok("create table a (id int primary key);
+        create function nothing() returns trigger language plpgsql as 'begin return null; end';
+        create trigger one after insert on a execute function nothing(); alter table a enable always trigger one;
+        create trigger two after insert on a execute function nothing(); alter table a enable replica trigger two");
+    let problems = fails(&mut check(), "cannot move yet");
+    assert!(problems.contains("trigger one on public.a") && problems.contains("trigger two on public.a"), "{problems}");
+    postgres.connect().ok("alter table a enable trigger one, disable trigger two");
+    succeeds(&mut check());
+}
