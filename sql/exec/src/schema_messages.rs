@@ -24,6 +24,10 @@ use crate::failure::txn_error;
 const STATEMENT_PREFIX: &str = "cairn.ddl";
 const SEQUENCE_PREFIX: &str = "cairn.sequence";
 
+/// The setting of a [`Replay`] with the start of the publisher's transaction, on which constants such as `'now'` depend.
+#[doc(hidden)]
+pub const REPLAYED_START_SETTING: &str = "cairn_replay.transaction_start";
+
 /// A statement for a subscriber to run.
 #[derive(Default)]
 pub struct Replay {

@@ -219,3 +219,15 @@ fn a_key_with_a_generated_column_changes_the_right_row() {
     assert_equal_dumps(&blue, &green);
     assert_eq!(green.connect().ok("select email from a order by 1").text(), "U1;U4;V");
 }
+
+#[test]
+fn constants_keep_the_time_at_which_the_source_read_them() {
+    let (blue, green) = (Server::start(&[]), Server::start(&[]));
+    blue.connect().ok("create table a (id int primary key, c timestamptz); insert into a values (1)");
+    succeeds(&mut copier(&blue, &green, &[]));
+    blue.connect().ok("alter table a add b timestamp default 'now', add t time[] default '{now}';
+        alter table a alter c type timestamptz using 'now'; create view v as select timestamptz 'now' as created;
+        create table later (at timestamptz default 'now' check (at <= 'now'))");
+    assert_equal_dumps(&blue, &green);
+    assert_eq!(green.connect().ok("select * from a, v").text(), blue.connect().ok("select * from a, v").text());
+}

@@ -9,6 +9,7 @@ use cairn_client::Config;
 use cairn_sql_binder::tree::Utility;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::Severity;
+use cairn_sql_exec::schema_messages::REPLAYED_START_SETTING;
 use cairn_sql_exec::subscriptions::Notices;
 use cairn_sql_exec::transaction::control;
 use cairn_sql_parser::subscription::{SubscriptionAction as Action, SubscriptionCommand};
@@ -85,7 +86,12 @@ impl Execution<'_> {
                     self.options.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
                 let role = self.backend.resolve_role(role)?;
                 let context = || format!("replaying {}", cairn_sql_parser::redact_passwords(sql));
-                store::run_as(self.backend, role, &settings, sql).await.map_err(|error| error.within(context))
+                let own_start = self.backend.settings.decoded().eval.transaction_start;
+                let sent_start = self.options.get(REPLAYED_START_SETTING).and_then(|start| start.parse().ok());
+                self.backend.settings.eval_mut().transaction_start = sent_start.unwrap_or(own_start);
+                let done = store::run_as(self.backend, role, &settings, sql).await;
+                self.backend.settings.eval_mut().transaction_start = own_start;
+                done.map_err(|error| error.within(context))
             }
             (_, Some(definition)) => self.alter(definition, action).await,
         }

@@ -1,7 +1,8 @@
 //! Captures DDL and role commands for publications with `ddl = true`.
 //!
-//! A subscriber runs a statement's text as the same role and under the same settings. The message is part of the
-//! statement's transaction and is written once the statement has succeeded, so it follows those of nested statements.
+//! A subscriber runs a statement's text as the same role, under the same settings and with the same start time. The
+//! message is part of the statement's transaction and is written once the statement has succeeded, so it follows those
+//! of nested statements.
 //! Where a second execution would compute other values, the values are sent (`computed`).
 
 pub(crate) mod computed;
@@ -20,7 +21,9 @@ use cairn_sql_exec::auth::current_role::current_user;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::core::activity::SessionActivity;
 use cairn_sql_exec::failure::Failure;
-use cairn_sql_exec::schema_messages::{Replay, is_local_schema, publishes_ddl, send_new_bounds};
+use cairn_sql_exec::schema_messages::{
+    REPLAYED_START_SETTING, Replay, is_local_schema, publishes_ddl, send_new_bounds,
+};
 use cairn_sql_exec::settings::Settings;
 use cairn_sql_types::SqlError;
 use cairn_sql_types::functions::{quote_ident, quote_literal};
@@ -151,7 +154,9 @@ fn altered_sequences(ddl: &Ddl) -> Vec<&Sequence> {
 fn in_session(settings: &Settings, activity: &SessionActivity, text: &StatementText<'_>) -> Replay {
     let names = SETTINGS.into_iter().map(str::to_owned).chain(text.settings_from_current());
     let role = Some(current_user(settings, activity).to_owned());
-    let settings = names.filter_map(|name| settings.get(&name).ok().map(|value| (name, value))).collect();
+    let start = (REPLAYED_START_SETTING.to_owned(), settings.decoded().eval.transaction_start.to_string());
+    let settings =
+        names.filter_map(|name| settings.get(&name).ok().map(|value| (name, value))).chain([start]).collect();
     Replay { sql: text.edited(), role, settings }
 }
 
