@@ -15,7 +15,7 @@
 //! 1. `database` and `link`.
 //! 2. `moving`, with `inventory`, `definitions` and `collation`; `copying` and `trial`. Both load a `script` and copy
 //!    `roles`.
-//! 3. `switch`, with `fence`, `sequences` and `checksum`.
+//! 3. `switch`, with `verify`, `fence`, `sequences` and `checksum`.
 //!
 //! The items of this crate are public only for the command line.
 #![doc(hidden)]
@@ -35,6 +35,7 @@ mod script;
 mod sequences;
 mod switch;
 mod trial;
+mod verify;
 
 pub use cairn_subscriber::describe_error;
 pub use database::Endpoint;

@@ -236,6 +236,22 @@ impl Link {
         Ok(())
     }
 
+    /// Makes a disabled subscription on Cairn discard the rows of these tables and copy them again. Commits the target's
+    /// open transaction.
+    pub(crate) fn copy_again<'a>(
+        &mut self,
+        subscription: &Subscription,
+        tables: impl Iterator<Item = &'a str>,
+    ) -> Result<()> {
+        let discard = "INSERT INTO pg_subscriber.relation (id, relid, state) VALUES ($1, $2::text::regclass::oid, 'e')
+            ON CONFLICT (id, relid) DO UPDATE SET state = 'e', copied = 0";
+        for table in tables {
+            self.print(format!("Table {table} is copied again."));
+            self.target.column(discard, &[&subscription.oid, table])?;
+        }
+        self.target.execute(&format!("ALTER SUBSCRIPTION {} ENABLE; COMMIT", self.kind.name()))
+    }
+
     /// Computes the materialized views that are populated on the source: all of them, or those still empty here.
     pub(crate) fn refresh_views(&mut self, all: bool) -> Result<()> {
         let populated = self.source.relations_where("c.relkind = 'm' AND c.relispopulated")?;

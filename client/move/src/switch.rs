@@ -1,7 +1,8 @@
 //! The switch, after which the target accepts writes and the source follows it.
 //!
-//! Writes pause only for draining the slot, copying sequences and creating the reverse slot. Both sides are equal at
-//! that point, so each takes a snapshot, and the checksums are computed after the pause.
+//! The tables are compared beforehand (`verify`). Writes pause only for draining the slot, copying sequences and
+//! creating the reverse slot. Both sides are equal at that point, so each takes a snapshot, and a second comparison after
+//! the pause confirms that.
 
 use std::time::{Duration, Instant};
 
@@ -81,7 +82,7 @@ impl Link {
         self.check_same_schema(true)?;
         self.subscribe_new_tables()?;
         require_copied(&mut self.target, self.kind)?;
-        self.drain(Duration::MAX)?;
+        self.verify_tables()?;
         // A copy replays each REFRESH.
         if self.kind == Kind::Move { self.refresh_views(true) } else { Ok(()) }
     }
@@ -100,13 +101,7 @@ impl Link {
             self.reversed(prepare)
                 .map_err(|error| error.with_hint("--no-way-back switches without replicating in reverse."))?;
         }
-        for _ in 0..CLOSE_ENOUGH.1 {
-            let start = Instant::now();
-            self.drain(Duration::MAX)?;
-            if start.elapsed() < CLOSE_ENOUGH.0 {
-                break;
-            }
-        }
+        self.catch_up()?;
         let prepared = "SELECT gid FROM pg_prepared_xacts WHERE database = current_database()";
         self.source.wait_until_none("prepared transactions", prepared, &[])?;
         let paused = Instant::now();
@@ -126,6 +121,18 @@ impl Link {
         Ok((paused, checksum::tables(&mut self.source)?))
     }
 
+    /// Waits until the target is so close behind the source that draining takes little time.
+    pub(crate) fn catch_up(&mut self) -> Result<()> {
+        for _ in 0..CLOSE_ENOUGH.1 {
+            let start = Instant::now();
+            self.drain(Duration::MAX)?;
+            if start.elapsed() < CLOSE_ENOUGH.0 {
+                break;
+            }
+        }
+        Ok(())
+    }
+
     fn complete_switch(&mut self, slot: &str) -> Result<()> {
         self.unpublish(slot)?;
         let name = self.kind.name();
@@ -136,9 +143,13 @@ impl Link {
         Ok(())
     }
 
+    pub(crate) fn print_difference(&self, [name, _]: &checksum::Table, old: &str, new: &str) {
+        self.print(format!("table {name} differs: {old} on {}, but {new} on {}", self.source, self.target));
+    }
+
     fn compare(&self, tables: &[checksum::Table], old: &[String], new: &[String]) -> Result<()> {
-        for ([name, _], (old, new)) in tables.iter().zip(old.iter().zip(new)).filter(|(_, (old, new))| old != new) {
-            self.print(format!("table {name} differs: {old} on {}, but {new} on {}", self.source, self.target));
+        for (table, (old, new)) in tables.iter().zip(old.iter().zip(new)).filter(|(_, (old, new))| old != new) {
+            self.print_difference(table, old, new);
         }
         if old != new {
             let hint = "The switch is complete. Compare these tables, and switch back if necessary.";

@@ -64,15 +64,8 @@ impl Link {
         self.require_subscription()?;
         let sequences = baseline(&mut self.target, &subscription, "sequences")?.remove("").unwrap_or_default();
         self.target.execute(&format!("BEGIN; {sequences}"))?;
-        for (table, _) in &changed {
-            self.print(format!("Table {table} is copied again."));
-            let discard =
-                "INSERT INTO pg_subscriber.relation (id, relid, state) VALUES ($1, $2::text::regclass::oid, 'e')
-                ON CONFLICT (id, relid) DO UPDATE SET state = 'e', copied = 0";
-            self.target.column(discard, &[&subscription.oid, table])?;
-        }
         self.target.column("DELETE FROM pg_subscriber.baseline WHERE id = $1", &[&subscription.oid])?;
-        self.target.execute(&format!("ALTER SUBSCRIPTION {} ENABLE; COMMIT", self.kind.name()))?;
+        self.copy_again(&subscription, changed.iter().map(|(table, _)| table.as_str()))?;
         self.follow(!changed.is_empty())
     }
 

@@ -180,7 +180,9 @@ fn problems_schema_changes_and_differences_are_reported() {
     target.ok(&format!("{changes}; revoke insert on word from app"));
     succeeds(&mut mover(&[]));
     fails(&mut mover(&["--finish"]), "has not switched");
-    assert!(fails(&mut mover(&["--switch"]), "checksums differ").contains("table public.word differs: 3 rows"));
+    let report = succeeds(&mut mover(&["--switch"]));
+    let steps = ["table public.word differs: 3 rows", "Table public.word is copied again", "Switched", "are equal"];
+    assert!(steps.map(|step| report.find(step).expect(step)).is_sorted(), "{report}");
     succeeds(&mut mover(&["--finish"]));
     assert_eq!(server.connect().ok("insert into late default values; select id from late order by 1").text(), "1;2");
     assert_nothing_left(&mut server.connect());
@@ -279,4 +281,19 @@ fn triggers_that_fire_on_a_replica_are_named() {
     assert!(problems.contains("trigger one on public.a") && problems.contains("trigger two on public.a"), "{problems}");
     postgres.connect().ok("alter table a enable trigger one, disable trigger two");
     succeeds(&mut check());
+}
+
+#[test]
+fn a_difference_that_cannot_be_repaired_stops_the_switch() {
+    let (postgres, server) = (Postgres::start(), Server::start(&[]));
+    let mover = |flags: &[&str]| mover(&postgres, "postgres", &server, flags);
+    postgres.connect().ok("create table a (id int primary key); insert into a values (1), (2)");
+    succeeds(&mut mover(&[]));
+    succeeds(&mut mover(&["--switch"]));
+    postgres
+        .connect()
+        .ok("set session_replication_role = replica; begin read write; delete from a where id = 1; commit");
+    fails(&mut mover(&["--switch-back"]), "table public.a differs, so nothing was switched");
+    server.connect().ok("insert into a values (3)");
+    until(&mut postgres.connect(), "select id from a order by 1", "2;3");
 }
