@@ -135,9 +135,14 @@ impl Router {
         });
     }
 
-    /// Serves a read-only client from this instance's own data. A compute instance has none, and serves the client as
-    /// on its ordinary port.
+    /// Serves a read-only client from this instance's own data. A compute instance has none, and a shard of the default
+    /// tier has only a part of each table. They serve the client as on their ordinary port.
     pub(crate) fn serve_read_only(replica: &Rc<Replica>, stream: Stream) {
+        let is_default = !replica.router.is_tier || replica.config.tier == cairn_config::DEFAULT_SHARDS;
+        if replica.router.is_placed && is_default {
+            let address = ClientAddress::of(&stream);
+            return replica.router.serve(stream, address, false);
+        }
         let replica = replica.clone();
         tokio::task::spawn_local(async move {
             let deadline = Instant::now() + LEADER_WAIT;

@@ -232,3 +232,20 @@ fn transfers_balance_on_thirty_two_instances() {
     let totals = "select sum(balance), (select count(*) from receipt) from account where id >= 500";
     assert_eq!(retried(first, totals), format!("{0},{0}", 32 * TRANSFERS));
 }
+
+#[test]
+fn every_read_port_serves_whole_tables() {
+    let mut cluster = found(1, Some("true"));
+    let (mut joiner, read_port) = (cluster.another(0), cairn_tests::server::free_port());
+    joiner.set_parameter("instance.pg.read_listen", &format!("127.0.0.1:{read_port}"));
+    cluster.admit(joiner);
+    let port = cluster.instances[0].port();
+    cluster.connect(0).ok("create table t (id int primary key) distributed by (id)");
+    wait_until_even(port, "t", 2);
+    cluster.connect(0).ok("insert into t select generate_series(1, 50)");
+    let mut reader = Client::connect(read_port).expect("the read port takes clients");
+    assert_eq!(reader.ok("select count(*) from t").text(), "50");
+    reader.ok("insert into t select generate_series(300, 319)");
+    let mut client = cluster.connect(0);
+    (300..320).for_each(|id| assert_eq!(client.ok(&format!("select count(*) from t where id = {id}")).text(), "1"));
+}
