@@ -91,6 +91,30 @@ def lost_and_unreadable_batches_stop_the_worker_with_a_remedy():
 
 
 @check
+def messages_that_replace_lost_ones_are_read():
+    def log(*runs):
+        letters = [(letter, epoch) for epoch, run in enumerate(runs) for letter in run]
+        return [[batch(at, at, {at: letter.encode()}, epoch=epoch) for at, (letter, epoch) in enumerate(letters)]]
+
+    def elect(*runs):
+        broker.leader_epoch = len(runs) - 1
+        broker.partitions = log(*runs)
+
+    broker = Broker([])
+    elect("abcd")
+    with reading(broker.url):
+        until_read("abcd")
+        sql("ALTER SUBSCRIPTION s DISABLE")
+        elect("ab", "efg")
+        sql("ALTER SUBSCRIPTION s ENABLE")
+        until_read("abcdefg")
+        elect("ab", "e", "hijk")
+        until_read("abcdefghijk")
+        elect("ab", "e", "hijk", "l")
+        until_read("abcdefghijkl")
+
+
+@check
 def connect_false_contacts_no_broker():
     broker = Broker([batch(0, 0, {0: b"a"})])
     with reading(broker.url, ", connect = false"):

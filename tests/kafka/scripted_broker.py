@@ -1,6 +1,6 @@
 """A broker that serves given record batches, for what the mock cluster lacks: aborted transactions, compaction,
-deleted offsets, new partitions, corruption, delayed writes, TLS and SASL. It speaks the oldest versions that Cairn
-accepts."""
+deleted offsets, new partitions, unclean elections, corruption, delayed writes, TLS and SASL. It speaks the oldest
+versions that Cairn accepts, or the oldest with leader epochs."""
 
 import hashlib
 import hmac
@@ -13,6 +13,7 @@ from base64 import b64decode, b64encode
 from struct import calcsize, pack, unpack
 
 TRANSACTIONAL, CONTROL, APPEND_TIME = 0x10, 0x20, 0x08
+FENCED_LEADER_EPOCH = 74
 USER, PASSWORD = b"a,b", b"s@cret"
 
 
@@ -32,14 +33,14 @@ def crc32c(data):
     return crc ^ 0xFFFFFFFF
 
 
-def batch(first, last, values, flags=0, producer=-1, key=b"", compress=bytes):
+def batch(first, last, values, flags=0, producer=-1, key=b"", compress=bytes, epoch=0):
     """Encodes a batch whose `values` are a dictionary by offset. It was created at 1 s and appended at 2 s."""
     records = b""
     for offset, value in values.items():
         record = b"\0\0" + varint(offset - first) + varint(len(key)) + key + varint(len(value)) + value + b"\0"
         records += varint(len(record)) + record
     body = pack(">hiqqqhii", flags, last - first, 1000, 2000, producer, 0, 0, len(values)) + compress(records)
-    return last, pack(">qiibI", first, len(body) + 9, 0, 2, crc32c(body)) + body
+    return last, pack(">qiibI", first, len(body) + 9, epoch, 2, crc32c(body)) + body
 
 
 def marker(offset, producer, commits):
@@ -67,6 +68,8 @@ class Broker(socketserver.ThreadingTCPServer):
         self.partitions, self.aborted, self.tls, self.mechanism = [batches], aborted, tls, mechanism
         self.earliest, self.batches_per_fetch, self.connections = 0, 100, 0
         self.producer_ids, self.epochs, self.written = itertools.count(100), {}, []
+        # If this is a number, the broker reports it and refuses requests for other epochs.
+        self.leader_epoch = None
         # While this is a list, it receives the produced batches, which get no response.
         self.delayed = None
         self.url = f"kafka://127.0.0.1:{self.server_address[1]}/t"
@@ -89,6 +92,9 @@ class Connection(socketserver.BaseRequestHandler):
         self.calls = {1: (4, self.fetch), 2: (2, self.list_offsets), 3: (4, self.metadata)}
         self.calls |= {17: (1, self.handshake), 18: (0, self.versions), 36: (0, self.authenticate)}
         self.calls |= {0: (3, self.produce), 22: (0, self.init_producer_id)}
+        self.has_epochs = self.server.leader_epoch is not None
+        if self.has_epochs:
+            self.calls |= {1: (9, self.fetch_in_epoch), 3: (7, self.metadata), 23: (2, self.end_of_epoch)}
         try:
             stream = self.server.tls.wrap_socket(self.request, server_side=True) if self.server.tls else self.request
             requests = stream.makefile("rb")
@@ -112,7 +118,8 @@ class Connection(socketserver.BaseRequestHandler):
 
     def metadata(self):
         broker = pack(">i", 1) + string(b"127.0.0.1") + pack(">ih", self.server.server_address[1], -1)
-        partitions = [pack(">hiiii", 0, index, 1, 0, 0) for index in range(len(self.server.partitions))]
+        replicas = pack(">iiii", self.server.leader_epoch, 0, 0, 0) if self.has_epochs else bytes(8)
+        partitions = [pack(">hii", 0, index, 1) + replicas for index in range(len(self.server.partitions))]
         topic = pack(">h", 0 if partitions else 3) + string(b"t") + b"\0" + array(partitions)
         return bytes(4) + array([broker]) + string(b"scripted") + pack(">i", 1) + array([topic])
 
@@ -135,6 +142,21 @@ class Connection(socketserver.BaseRequestHandler):
         return (
             pack(">ihqq", index, not self.server.earliest <= offset <= end, end, end) + array(aborted) + blob(records)
         )
+
+    def fetch_in_epoch(self):
+        wait, index, epoch, offset = self.take(">4xi8xx8x7x4xiiq")
+        time.sleep(wait / 1000)
+        records = b"".join(data for last, data in self.server.partitions[index] if last >= offset)
+        end = self.end(index)
+        code = FENCED_LEADER_EPOCH if epoch != self.server.leader_epoch else int(offset > end)
+        partition = pack(">ihqqq", index, code, end, end, 0) + array([]) + blob(b"" if code else records)
+        return bytes(10) + array([string(b"t") + array([partition])])
+
+    def end_of_epoch(self):
+        index, wanted = self.take(">11xi4xi")
+        epochs = [(*unpack(">i", data[12:16]), last + 1) for last, data in self.server.partitions[index]]
+        epoch, end = max((epoch, end) for epoch, end in epochs if epoch <= wanted)
+        return bytes(4) + array([string(b"t") + array([pack(">hiiq", 0, index, epoch, end)])])
 
     def init_producer_id(self) -> bytes:
         return pack(">ihqh", 0, 0, next(self.server.producer_ids), 0)

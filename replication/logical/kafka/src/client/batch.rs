@@ -10,6 +10,7 @@ use bytes::{Buf, Bytes};
 use kafka_protocol::messages::fetch_response::AbortedTransaction;
 use kafka_protocol::records::{Compression, RecordBatchDecoder, TimestampType};
 
+use super::cluster::NO_EPOCH;
 use super::compression::decompress;
 
 pub(crate) use kafka_protocol::records::Record as Message;
@@ -17,6 +18,7 @@ pub(crate) use kafka_protocol::records::Record as Message;
 /// Positions in a batch's header. The library does not return the last offset and the append time.
 const LENGTH_AT: usize = 8;
 const BODY_AT: usize = 12;
+const EPOCH_AT: usize = 12;
 const VERSION_AT: usize = 16;
 const LAST_OFFSET_DELTA_AT: usize = 23;
 const MAX_TIMESTAMP_AT: usize = 35;
@@ -29,6 +31,8 @@ const MESSAGES_MAX: i32 = 1_000_000;
 pub(super) struct Batch {
     /// The offset after the batch. Compaction may have removed its last messages.
     pub(super) end: i64,
+    /// The epoch of the leader that appended it.
+    pub(super) epoch: i32,
     /// The committed messages, or why the batch is unreadable.
     pub(super) messages: Result<Vec<Message>, String>,
 }
@@ -94,9 +98,10 @@ impl Iterator for Batches {
         let first = (&batch[..]).get_i64();
         if length < HEADER_BYTES || batch[VERSION_AT] != 2 {
             let problem = "it is not in the message format of Kafka 0.11 and later".to_owned();
-            return Some(Batch { end: first.saturating_add(1), messages: Err(problem) });
+            return Some(Batch { end: first.saturating_add(1), epoch: NO_EPOCH, messages: Err(problem) });
         }
         let end = first.saturating_add(i64::from((&batch[LAST_OFFSET_DELTA_AT..]).get_i32()) + 1);
-        Some(Batch { end, messages: self.committed_messages(batch, end) })
+        let epoch = (&batch[EPOCH_AT..]).get_i32();
+        Some(Batch { end, epoch, messages: self.committed_messages(batch, end) })
     }
 }

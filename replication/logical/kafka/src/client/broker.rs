@@ -49,6 +49,7 @@ requests! {
     Metadata: MetadataRequest -> MetadataResponse, 4 to 12;
     ListOffsets: ListOffsetsRequest -> ListOffsetsResponse, 2 to 3;
     Fetch: FetchRequest -> FetchResponse, 4 to 13;
+    OffsetForLeaderEpoch: OffsetForLeaderEpochRequest -> OffsetForLeaderEpochResponse, 2 to 3;
     FindCoordinator: FindCoordinatorRequest -> FindCoordinatorResponse, 0 to 2;
     OffsetCommit: OffsetCommitRequest -> OffsetCommitResponse, 2 to 7;
     InitProducerId: InitProducerIdRequest -> InitProducerIdResponse, 0 to 1;

@@ -8,8 +8,10 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use kafka_protocol::messages::{
-    BrokerId, FindCoordinatorRequest, GroupId, ListOffsetsRequest, MetadataRequest, OffsetCommitRequest, TopicName,
+    BrokerId, FindCoordinatorRequest, GroupId, ListOffsetsRequest, MetadataRequest, OffsetCommitRequest,
+    OffsetForLeaderEpochRequest, TopicName,
 };
 use uuid::Uuid;
 
@@ -18,6 +20,7 @@ use super::broker::{Broker, Request};
 use super::{ATTEMPTS, CONNECTION_FAILURE, Interrupt, Offsets, PAUSE, check_code, is_transient, protocol_error};
 
 pub(super) const READ_COMMITTED: i8 = 1;
+pub(super) const NO_EPOCH: i32 = -1;
 
 /// An end of a partition, with its code in a ListOffsets request.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -32,6 +35,8 @@ pub(crate) struct Topic {
     pub(crate) id: Uuid,
     /// The leader of each partition, if it has one. There is at least one partition.
     pub(super) leaders: Vec<Option<Endpoint>>,
+    /// The epoch of each partition's leader. It is negative if the brokers report none.
+    pub(super) epochs: Vec<i32>,
 }
 
 impl Topic {
@@ -49,6 +54,10 @@ impl Topic {
             format!("Kafka topic \"{}\" was recreated, or belongs to another cluster", self.name.0),
         )
         .with_hint("The stored offsets do not apply to it. Drop the subscription and create it again."))
+    }
+
+    pub(super) fn epoch(&self, partition: i32) -> i32 {
+        self.epochs.get(partition as usize).copied().unwrap_or(NO_EPOCH)
     }
 
     pub(super) fn leader(&self, partition: i32) -> Result<&Endpoint> {
@@ -98,12 +107,29 @@ impl<'a> Cluster<'a> {
         }
         check_code(topic.error_code, format_args!("look up topic \"{name}\""))?;
         let mut leaders = vec![None; topic.partitions.len().max(1)];
+        let mut epochs = vec![NO_EPOCH; leaders.len()];
         for partition in &topic.partitions {
             let leader = leaders.get_mut(partition.partition_index as usize);
             *leader.ok_or_else(|| protocol_error("the metadata lacks a partition"))? =
                 self.brokers.get(&partition.leader_id.0).cloned();
+            epochs[partition.partition_index as usize] = partition.leader_epoch;
         }
-        Ok(Topic { name: topic_name, id: topic.topic_id, leaders })
+        Ok(Topic { name: topic_name, id: topic.topic_id, leaders, epochs })
+    }
+
+    /// Asks a partition's leader for its newest epoch up to `epoch`, and for the offset after that epoch's last message.
+    pub(super) fn end_of_epoch(&mut self, topic: &Topic, partition: i32, epoch: i32) -> Result<(i32, i64)> {
+        let wanted = OffsetForLeaderPartition::default()
+            .with_partition(partition)
+            .with_current_leader_epoch(topic.epoch(partition))
+            .with_leader_epoch(epoch);
+        let wanted = OffsetForLeaderTopic::default().with_topic(topic.name.clone()).with_partitions(vec![wanted]);
+        let request = OffsetForLeaderEpochRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![wanted]);
+        let response = self.with_broker(topic.leader(partition)?, |broker| broker.call(&request))?;
+        let answer = response.topics.first().and_then(|topic| topic.partitions.first());
+        let answer = answer.ok_or_else(|| protocol_error("the list of epochs is empty"))?;
+        check_code(answer.error_code, format_args!("look up leader epoch {epoch} of partition {partition}"))?;
+        Ok((answer.leader_epoch, answer.end_offset))
     }
 
     pub(crate) fn offset_at(&mut self, topic: &Topic, partition: i32, edge: Edge) -> Result<i64> {

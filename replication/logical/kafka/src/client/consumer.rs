@@ -1,4 +1,7 @@
 //! Reads the committed messages of all partitions of a topic, each in offset order. It joins no consumer group.
+//!
+//! After an unclean election, the new leader may lack messages that have been read, and reuse their offsets. Each position
+//! therefore has the leader epoch of its last batch, and goes back to where that epoch ends on a new leader (KIP-320).
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -12,8 +15,8 @@ use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use super::address::Endpoint;
 use super::batch::{Batches, Message};
 use super::broker::Request;
-use super::cluster::{Cluster, Edge, READ_COMMITTED, Topic};
-use super::{ATTEMPTS, PAUSE, check_code, is_transient, protocol_error};
+use super::cluster::{Cluster, Edge, NO_EPOCH, READ_COMMITTED, Topic};
+use super::{ATTEMPTS, CONNECTION_FAILURE, PAUSE, check_code, is_transient, protocol_error};
 use crate::options::skip_hint;
 
 const PARTITION_BYTES: i32 = 1 << 20;
@@ -28,12 +31,17 @@ const LAST_VERSION_WITH_NAMES: i16 = 12;
 /// An offset for each partition.
 pub(crate) type Offsets = BTreeMap<i32, i64>;
 
+/// A leader epoch for each partition.
+pub(crate) type Epochs = BTreeMap<i32, i32>;
+
 /// Consecutive messages of a partition.
 pub(crate) struct Fetched {
     pub(crate) partition: i32,
     pub(crate) messages: Vec<Message>,
     /// The next offset to read.
     pub(crate) end: i64,
+    /// The leader epoch of the last batch before `end`.
+    pub(crate) epoch: i32,
 }
 
 pub(crate) struct Consumer<'a> {
@@ -42,6 +50,12 @@ pub(crate) struct Consumer<'a> {
     refreshed: Instant,
     /// The next offsets to return.
     positions: Offsets,
+    /// The epochs of the batches before those offsets, where known.
+    epochs: Epochs,
+    /// The epochs of the leaders whose logs are known to contain those batches.
+    validated: Epochs,
+    /// The positions that have gone back, until they are returned.
+    rewound: Vec<Fetched>,
     /// The offsets up to which all transactions have ended.
     ends: Offsets,
     received: VecDeque<(i32, Batches)>,
@@ -53,9 +67,23 @@ pub(crate) struct Consumer<'a> {
 
 impl<'a> Consumer<'a> {
     /// Partitions without a position are read from their beginning.
-    pub(crate) fn new(cluster: Cluster<'a>, topic: Topic, positions: Offsets) -> Self {
+    pub(crate) fn new(cluster: Cluster<'a>, topic: Topic, positions: Offsets, epochs: Epochs) -> Self {
+        let (validated, rewound) = (Epochs::new(), Vec::new());
         let (ends, received, refreshed) = (Offsets::new(), VecDeque::new(), Instant::now());
-        Self { cluster, topic, refreshed, positions, ends, received, rounds: 0, failures: 0, is_idle: false }
+        Self {
+            cluster,
+            topic,
+            refreshed,
+            positions,
+            epochs,
+            validated,
+            rewound,
+            ends,
+            received,
+            rounds: 0,
+            failures: 0,
+            is_idle: false,
+        }
     }
 
     pub(crate) fn ends(&self) -> &Offsets {
@@ -84,6 +112,9 @@ impl<'a> Consumer<'a> {
 
     /// Decodes the next batch that has been received.
     pub(crate) fn next_batch(&mut self) -> Result<Option<Fetched>> {
+        if let Some(rewound) = self.rewound.pop() {
+            return Ok(Some(rewound));
+        }
         while let Some((partition, batches)) = self.received.front_mut() {
             let (partition, position) = (*partition, self.positions[&*partition]);
             let Some(batch) = batches.find(|batch| batch.end > position) else {
@@ -97,7 +128,8 @@ impl<'a> Consumer<'a> {
             })?;
             messages.retain(|message| message.offset >= position);
             self.positions.insert(partition, batch.end);
-            return Ok(Some(Fetched { partition, messages, end: batch.end }));
+            self.epochs.insert(partition, batch.epoch);
+            return Ok(Some(Fetched { partition, messages, end: batch.end, epoch: batch.epoch }));
         }
         Ok(None)
     }
@@ -116,13 +148,48 @@ impl<'a> Consumer<'a> {
         Ok(())
     }
 
+    /// Moves a position back if the partition has a new leader that lacks messages before it.
+    fn validate(&mut self, partition: i32) -> Result<()> {
+        let (leader_epoch, position) = (self.topic.epoch(partition), self.positions[&partition]);
+        let read_epoch = self.epochs.get(&partition).copied().unwrap_or(NO_EPOCH);
+        if read_epoch < 0 || leader_epoch < 0 || self.validated.get(&partition) == Some(&leader_epoch) {
+            return Ok(());
+        }
+        let (epoch, end) = self.cluster.end_of_epoch(&self.topic, partition, read_epoch)?;
+        if end < 0 {
+            // The leader has not learnt of the newest epoch yet, or the topic has been restored from an older copy.
+            let message = format!("the leader of partition {partition} does not know epoch {read_epoch}");
+            return Err(Error::new(CONNECTION_FAILURE, message).with_hint(skip_hint(partition, position + 1)));
+        }
+        if end < position {
+            let topic = self.topic.name.0.as_str();
+            tracing::warn!(
+                topic,
+                partition,
+                from = position,
+                to = end,
+                "Kafka has lost messages that were read; rewinding"
+            );
+            self.positions.insert(partition, end);
+            self.epochs.insert(partition, epoch);
+            self.rewound.push(Fetched { partition, messages: Vec::new(), end, epoch });
+        }
+        self.validated.insert(partition, leader_epoch);
+        Ok(())
+    }
+
     /// Sends all requests before it reads a response. One broker's failure does not discard the others' messages.
     fn fetch_from_leaders(&mut self) -> Vec<Error> {
         let mut errors = Vec::new();
         let mut wanted: BTreeMap<Endpoint, Vec<FetchPartition>> = BTreeMap::new();
-        for (partition, offset) in &self.positions {
-            let part = FetchPartition::default().with_partition(*partition).with_fetch_offset(*offset);
-            match self.topic.leader(*partition) {
+        for partition in Vec::from_iter(self.positions.keys().copied()) {
+            let validated = self.validate(partition);
+            // A leader of another epoch refuses the request, so every change of leader leads to a validation.
+            let part = FetchPartition::default()
+                .with_partition(partition)
+                .with_current_leader_epoch(self.topic.epoch(partition))
+                .with_fetch_offset(self.positions[&partition]);
+            match validated.and_then(|()| self.topic.leader(partition)) {
                 Ok(leader) => {
                     wanted.entry(leader.clone()).or_default().push(part.with_partition_max_bytes(PARTITION_BYTES))
                 }

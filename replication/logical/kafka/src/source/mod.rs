@@ -67,7 +67,7 @@ fn run_until_table_changes(worker: &Worker, address: &Address, options: &SourceO
     let mut cluster = Cluster::connect(address, Arc::new(|| worker.should_stop() || is_done.load(Ordering::Relaxed)))?;
     let topic = cluster.topic(&address.topic, false)?;
     let position = Position::resume(progress.position(), &mut cluster, &topic, options)?;
-    let consumer = Consumer::new(cluster, topic, position.offsets.clone());
+    let consumer = Consumer::new(cluster, topic, position.offsets.clone(), position.epochs.clone());
     let mut writer = Writer::start(worker, options, &table, connection, progress, position)?;
 
     let (sender, batches) = sync_channel(0);

@@ -1,4 +1,4 @@
-//! The stored position of a source: its topic, and the next offset of each partition, as JSON.
+//! The stored position of a source: its topic, and the next offset and last epoch of each partition, as JSON.
 
 use std::collections::btree_map::Entry;
 
@@ -6,7 +6,7 @@ use cairn_client::{Error, Result};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::client::{Cluster, Edge, Offsets, Topic};
+use crate::client::{Cluster, Edge, Epochs, Offsets, Topic};
 use crate::options::SourceOptions;
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -14,6 +14,9 @@ pub(super) struct Position {
     pub(super) topic: String,
     topic_id: Uuid,
     pub(super) offsets: Offsets,
+    /// The leader epoch of the batch before each offset, where it is known.
+    #[serde(default)]
+    pub(super) epochs: Epochs,
 }
 
 impl Position {
@@ -24,8 +27,8 @@ impl Position {
         topic: &Topic,
         options: &SourceOptions,
     ) -> Result<Self> {
-        let (mut offsets, start) = match stored {
-            "" => (Offsets::new(), options.start),
+        let ((mut offsets, mut epochs), start) = match stored {
+            "" => (Default::default(), options.start),
             _ => (Self::stored_offsets(stored, topic)?, Edge::Earliest),
         };
         for partition in topic.partitions() {
@@ -39,19 +42,22 @@ impl Position {
             if target > *offset && target > cluster.offset_at(topic, partition, Edge::Latest)? {
                 return Err(invalid("is beyond the end of the partition"));
             }
-            *offset = target.max(*offset);
+            if target > *offset {
+                *offset = target;
+                epochs.remove(&partition);
+            }
         }
-        Ok(Self { topic: topic.name.0.to_string(), topic_id: topic.id, offsets })
+        Ok(Self { topic: topic.name.0.to_string(), topic_id: topic.id, offsets, epochs })
     }
 
-    fn stored_offsets(text: &str, topic: &Topic) -> Result<Offsets> {
+    fn stored_offsets(text: &str, topic: &Topic) -> Result<(Offsets, Epochs)> {
         let stored: Self = serde_json::from_str(text)
             .map_err(|cause| Error::new("XX001", format!("invalid stored Kafka offsets: {cause}")))?;
         if stored.topic != topic.name.0.as_str() {
             return Err(Error::new("55000", format!("the stored offsets belong to Kafka topic \"{}\"", stored.topic))
                 .with_hint("Restore the connection URL, and create another subscription for the other topic."));
         }
-        topic.check_id(stored.topic_id).map(|()| stored.offsets)
+        topic.check_id(stored.topic_id).map(|()| (stored.offsets, stored.epochs))
     }
 
     pub(super) fn text(&self) -> String {

@@ -20,6 +20,8 @@ pub(super) struct Entry {
     pub(super) partition: i32,
     /// The partition's next offset after this step.
     pub(super) end: i64,
+    /// The leader epoch of the batch before `end`.
+    pub(super) epoch: i32,
     /// `None` for offsets that have no committed message.
     pub(super) decoded: Option<Decoded>,
 }
@@ -72,7 +74,7 @@ impl<'a> Reader<'a> {
 
     fn read(&mut self) -> Result<()> {
         self.consumer.fetch()?;
-        while let Some(Fetched { partition, messages, end }) = self.consumer.next_batch()? {
+        while let Some(Fetched { partition, messages, end, epoch }) = self.consumer.next_batch()? {
             for message in messages {
                 let rows = match self.decoder.decode(partition, &message) {
                     Err(error) if !is_data_error(&error) => return Err(error),
@@ -82,6 +84,7 @@ impl<'a> Reader<'a> {
                 self.entries.push(Entry {
                     partition,
                     end: message.offset + 1,
+                    epoch,
                     decoded: Some(Decoded { message, rows }),
                 });
                 if self.bytes >= BATCH_BYTES {
@@ -89,8 +92,8 @@ impl<'a> Reader<'a> {
                 }
             }
             match self.entries.last_mut() {
-                Some(last) if last.partition == partition => last.end = end,
-                _ => self.entries.push(Entry { partition, end, decoded: None }),
+                Some(last) if last.partition == partition => (last.end, last.epoch) = (end, epoch),
+                _ => self.entries.push(Entry { partition, end, epoch, decoded: None }),
             }
         }
         Ok(())

@@ -81,7 +81,10 @@ impl<'a> Writer<'a> {
     fn commit(&mut self, entries: &[Entry], rows: &[&Row], rejected: &[Rejected<'_>]) -> Result<()> {
         let mut position = self.position.clone();
         let last_entries = entries.chunk_by(|a, b| a.partition == b.partition).filter_map(<[Entry]>::last);
-        position.offsets.extend(last_entries.map(|entry| (entry.partition, entry.end)));
+        for entry in last_entries {
+            position.offsets.insert(entry.partition, entry.end);
+            position.epochs.insert(entry.partition, entry.epoch);
+        }
         self.transact(rows, rejected, &position).inspect_err(|_| self.connection.rollback())?;
         self.position = position;
         self.worker.report(|status| {
