@@ -19,11 +19,14 @@ use crate::start_detached;
 /// A job that runs on a pool thread.
 type Job = Box<dyn FnOnce(&Runtime) + Send>;
 
+/// Unoptimized code has larger stack frames.
+const STACK_FACTOR: usize = if cfg!(debug_assertions) { 2 } else { 1 };
+
 /// The stack size of a thread, large because planning and evaluation recurse. Only touched pages use memory.
-pub(crate) const STACK_BYTES: usize = 32 << 20;
+pub(crate) const STACK_BYTES: usize = STACK_FACTOR * (32 << 20);
 
 /// The stack size of a thread that plans. The planner reserves a third: as much as the binder may use for a whole tree.
-const PLANNER_STACK_BYTES: usize = 48 << 20;
+const PLANNER_STACK_BYTES: usize = STACK_FACTOR * (48 << 20);
 
 /// How long an idle thread waits for a job before it exits. Until then the allocator retains its pages.
 const IDLE: Duration = Duration::from_secs(2);

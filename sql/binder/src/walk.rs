@@ -212,7 +212,12 @@ fn boxed(child: Expr, rebuild: Rebuild<'_>) -> Result<Box<Expr>, SqlError> {
 }
 
 fn list(children: Vec<Expr>, rebuild: Rebuild<'_>) -> Result<Vec<Expr>, SqlError> {
-    children.into_iter().map(rebuild).collect()
+    // Unoptimized, `collect` would add a dozen stack frames to each level of the tree.
+    let mut rebuilt = Vec::with_capacity(children.len());
+    for child in children {
+        rebuilt.push(rebuild(child)?);
+    }
+    Ok(rebuilt)
 }
 
 fn map_subscript(subscript: Subscript, rebuild: Rebuild<'_>) -> Result<Subscript, SqlError> {

@@ -176,6 +176,25 @@ fn statements_of_every_size_are_answered() {
     assert!(wrong.is_empty(), "{wrong}");
 }
 
+/// The parser accepts these chains without recursion, so only later passes meet their height.
+#[test]
+fn the_longest_chains_end_no_server() {
+    let server = Server::start(&["instance.cores=2", "instance.shard_per_core=on", "instance.memory=true"]);
+    let mut client = server.connect();
+    client.ok("create table plain (id int primary key); create table sharded (id int primary key) distributed by (id);
+        insert into plain values (1), (2); insert into sharded values (1), (2)");
+    for (table, executor) in [("plain", "analytics"), ("sharded", "auto")] {
+        client.ok(&format!("set cairn.executor = {executor}"));
+        let sum = format!("id{}", "+id".repeat(7_900));
+        assert_eq!(client.ok(&format!("select sum(n) from (select {sum} from {table}) x (n)")).text(), "23703");
+        for (link, count) in [(" is null", 7_900), (" is null in (true)", 3_900), ("::text::int", 3_900)] {
+            let chain = link.repeat(count);
+            let (_, failed) = client.run(&format!("select * from (select id{chain} from {table}) x"));
+            assert!(failed.as_ref().is_none_or(|failure| failure.code == "54001"), "{link} on {table}: {failed:?}");
+        }
+    }
+}
+
 /// Returns whether deeply nested text may end with this code: success, 54001, or another error that PostgreSQL returns
 /// at some depth.
 fn deep(code: &str) -> bool {
