@@ -100,9 +100,10 @@ quick-tools:
 test-tools: quick-tools
 	@scripts/install-tools test
 
+# scripts/is-current compares the sources with the time of this file, because not every change relinks the program.
 build: tools
 	cargo build --release -p cairn
-	@touch $(CAIRN).d # for scripts/is-current: a changed manifest does not always change the program
+	@touch $(CAIRN).d
 
 quick: quick-tools
 	@$(QUICK) scripts/build-with-progress $(WORKSPACE) --bin cairn
