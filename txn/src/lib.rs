@@ -140,7 +140,7 @@ pub use shard::{
     Retention, SeenLock, SeenLocks, Shard, ShardConfig, ShardStats, SuspendedStatement, TimestampFloor, Unfinished,
 };
 #[doc(hidden)]
-pub use shard::{Parts, Readers};
+pub use shard::{Parts, Readers, move_transactions};
 #[doc(hidden)]
 pub use shared_clock::{SharedClock, SnapshotPin};
 pub use subscription::ChangeSubscription;

@@ -94,3 +94,32 @@ fn follower_serves_read_only_queries() {
     };
     until(&mut reader, "select v from a where id = 1000", "7");
 }
+
+#[test]
+fn a_follower_that_is_elected_ends_the_transactions_of_its_readers() {
+    let (mut cluster, mut ports) = (Cluster::default(), Vec::new());
+    for _ in 0..3 {
+        let (mut instance, port) = (cluster.another(3), free_port());
+        instance.set_parameter("instance.pg.read_listen", &format!("127.0.0.1:{port}"));
+        instance.set_parameter("cluster.election_timeout_ms", "3000");
+        cluster.admit(instance);
+        ports.push(port);
+    }
+    cluster.wait_until_healthy(3);
+    let leader = cluster.leader();
+    cluster.connect(leader).ok("create table a as select generate_series(1, 100) id");
+    let mut readers = Vec::new();
+    for follower in [(leader + 1) % 3, (leader + 2) % 3] {
+        for rest in ["", "declare c cursor for table a; fetch c"] {
+            let mut reader = Client::connect(ports[follower]).expect("it takes readers");
+            until(&mut reader, "select count(*) from a", "100");
+            reader.ok(&format!("begin isolation level repeatable read read only; select sum(id) from a; {rest}"));
+            readers.push(reader);
+        }
+    }
+    cluster.instances[leader].kill();
+    let elected = cluster.leader();
+    // The readers' table locks would block this.
+    cluster.connect(elected).ok("set lock_timeout = '20s'; update a set id = -id; alter table a add n int");
+    assert!(!cluster.instances[elected].stderr().contains("panicked"), "{}", cluster.instances[elected].stderr());
+}

@@ -1,5 +1,6 @@
 //! Applying replicated records on a follower.
 
+use std::mem::swap;
 use std::sync::Arc;
 
 use cairn_base::{LogIndex, SpaceId, Timestamp};
@@ -63,6 +64,23 @@ impl Shard {
     pub fn backlog(&self) -> usize {
         self.store.progress.iter().map(|progress| progress.unapplied.len()).max().unwrap_or(0)
     }
+}
+
+/// Moves the snapshots and locks of all open transactions to `other`, a new shard on which they can only end. A
+/// follower that becomes the leader does so with its readers.
+#[doc(hidden)]
+pub fn move_transactions(shard: &mut Shard, other: &mut Shard) {
+    assert_eq!(other.last_txn, 0, "the other shard has begun no transaction");
+    other.last_txn = shard.last_txn;
+    swap(&mut shard.tracked, &mut other.tracked);
+    swap(&mut shard.plain, &mut other.plain);
+    swap(&mut shard.pins, &mut other.pins);
+    swap(&mut shard.locks, &mut other.locks);
+    swap(&mut shard.leaving, &mut other.leaving);
+    // Pooled states refer to the list of orphans.
+    swap(&mut shard.idle, &mut other.idle);
+    swap(&mut shard.orphans, &mut other.orphans);
+    shard.store.window.retain_for(&shard.tracked, &shard.shared_clock);
 }
 
 impl From<(LogIndex, RecordError)> for ReplayError {

@@ -59,7 +59,7 @@ mod write_checks;
 pub use bulk_load::{BulkLoadBatch, BulkLoadDraft};
 pub use commit::Commit;
 pub use exported::ExportedSnapshot;
-pub use follow::ReplicatedRecord;
+pub use follow::{ReplicatedRecord, move_transactions};
 pub use history::{History, HistoryError, HistoryStatus, Retention, TimestampFloor};
 pub use large::{Draft, Encoded, LargeRecordFile};
 pub use lock::TableLockTag;

@@ -163,8 +163,10 @@ impl Core {
         Ok(())
     }
 
-    /// Takes the shard from the read-only sessions, and replaces it with `placeholder`, which is poisoned.
+    /// Takes the shard from the read-only sessions, and replaces it with `placeholder`, which is poisoned. Their
+    /// transactions end on the placeholder.
     pub fn take_shard(&self, mut placeholder: Shard) -> Shard {
+        cairn_txn::move_transactions(&mut self.shard.borrow_mut(), &mut placeholder);
         placeholder.poison("this instance has become the leader of its replica set");
         let shard = self.shard.replace(placeholder);
         // Deliver the poison event to waiting sessions.
