@@ -23,7 +23,7 @@ use super::{Shard, late};
 use crate::error::{Conflict, TxnError};
 use crate::locks::TxnId;
 use crate::mode::{Access, Isolation};
-use crate::readset::Read;
+use crate::readset::{Read, Remembered};
 use crate::shared_clock::SharedClock;
 use crate::snapshots::Snapshot;
 use crate::txn::{Registered, StampedRow, Txn};
@@ -182,6 +182,31 @@ impl Parts {
         (state.is_fixed, state.began) = (true, began);
         (state.statement.first, state.statement.passes_on) = (false, false);
         Ok(())
+    }
+
+    /// Like [`Self::read_at`], for a serializable transaction that may have read. Fails with 40001 unless its reads are
+    /// valid at `at`. An open cursor keeps the old snapshot instead, and the commit validates the reads even if the
+    /// transaction has no writes.
+    #[doc(hidden)]
+    pub fn advance_to(shard: &mut Shard, txn: &mut Txn, at: Timestamp, began: Timestamp) -> Result<(), TxnError> {
+        let state = txn.state_mut();
+        if state.pinned {
+            state.passed_undecided = true;
+            if state.snapshot.at < shard.last.at {
+                return Ok(());
+            }
+        }
+        if state.snapshot.at < shard.last.at {
+            shard.validation().reads_hold(state).map_err(|conflict| shard.stats.refuse(conflict))?;
+        }
+        // A part that is prepared up to `at` may still commit at or below it.
+        let may_precede = |read: Remembered<'_>| {
+            shard.undecided.writer(read.space, read.read, |one| one.prepared.is_some_and(|own| own <= at)).is_some()
+        };
+        if state.reads.get_mut().iter().any(may_precede) {
+            return Err(shard.stats.refuse(Conflict::ReadWriteDependency));
+        }
+        Self::read_at(shard, txn, at, began)
     }
 
     /// Returns the newest record at or below `at`, or `None` if a snapshot there can no longer be opened.

@@ -186,6 +186,11 @@ impl RemoteSession {
         }
     }
 
+    /// Returns `false` if the shard has shown that it cannot advance a transaction's snapshot.
+    pub(crate) fn can_advance(&self) -> bool {
+        self.clock.as_ref().is_none_or(|clock| !clock.lacks_advance)
+    }
+
     /// Makes requests and replies carry the clock of their sender.
     pub(crate) fn carry_clock(&mut self, core: &Core) {
         self.clock = Some(CarriedClock::new(core.shared_clock().clone()));

@@ -37,6 +37,7 @@ use crate::query::workers::participant::Worker;
 use crate::schema::index_build::BuildState;
 use crate::state::{CoreStateExt, RemoteStateExt};
 use crate::transaction::clock_steps::ClockStep;
+use crate::transaction::query_snapshot::{self, QuerySnapshot, SerializableQuery};
 use crate::transaction::snapshot::{SnapshotMode, SnapshotRef, SnapshotRegistration};
 use crate::transaction::{history_limits, recovery};
 
@@ -64,6 +65,9 @@ pub(crate) struct DistributedState {
     /// The transaction has taken its distributed snapshot, which limits the shards that it can use.
     pub(crate) has_snapshot: bool,
     pub(crate) snapshot_mode: SnapshotMode,
+    pub(crate) query_snapshot: QuerySnapshot,
+    /// Set if the running statement is a query of a SERIALIZABLE READ WRITE transaction.
+    pub(crate) serializable_query: Option<SerializableQuery>,
     /// On a shard: the pin for the snapshots of the coordinator that this session serves.
     pub(crate) pin: Option<SnapshotPin>,
     /// The registration of that snapshot, which lets other transactions import it.
@@ -122,6 +126,7 @@ pub(crate) struct SavedStatementState {
     capture_mark: cairn_txn::WriteMark,
     cursors: LockedCursors,
     only_reads: bool,
+    serializable_query: Option<SerializableQuery>,
     unchecked: Vec<UncheckedChanges>,
     change_reports: Vec<ChangeReport>,
     relocating_table: Option<Oid>,
@@ -144,6 +149,8 @@ pub(crate) struct Participant {
     /// The coordinator's newest commit when the participant joined. The participant's snapshot includes all commits up
     /// to it.
     pub(crate) newest: Timestamp,
+    /// The time of the [`QuerySnapshot`] that the participant last received, or zero.
+    pub(crate) read_at: Timestamp,
     /// The participant has changed or locked rows in the current transaction.
     pub(crate) has_work: bool,
     /// The participant's statements reuse a held snapshot.
@@ -161,6 +168,7 @@ impl Participant {
             savepoints: RemoteSavepoints::default(),
             is_enlisted: false,
             newest: Timestamp::ZERO,
+            read_at: Timestamp::ZERO,
             has_work: false,
             holds_snapshot: false,
         }
@@ -169,7 +177,7 @@ impl Participant {
     /// Marks the remote session as a new participant of the current transaction.
     pub(crate) fn begin(&mut self) {
         (self.is_enlisted, self.has_work, self.holds_snapshot) = (true, false, false);
-        self.savepoints = RemoteSavepoints::default();
+        (self.savepoints, self.read_at) = (RemoteSavepoints::default(), Timestamp::ZERO);
     }
 }
 
@@ -252,7 +260,7 @@ impl DistributedState {
 
     /// Resets the per-statement state.
     pub(crate) fn begin_statement(&mut self) {
-        self.worker = None;
+        (self.worker, self.serializable_query) = (None, None);
         self.forget_cursors();
         (self.remote_work_done, self.holds_snapshot, self.is_autocommit, self.is_bulk_load) =
             (false, false, false, false);
@@ -275,6 +283,7 @@ impl DistributedState {
             remote_work_done: self.remote_work_done,
             cursors: std::mem::take(&mut self.cursors),
             only_reads: std::mem::take(&mut self.only_reads),
+            serializable_query: self.serializable_query.take(),
             unchecked: std::mem::take(&mut self.unchecked),
             change_reports: std::mem::take(&mut self.change_reports),
             relocating_table: self.relocating_table.take(),
@@ -292,6 +301,7 @@ impl DistributedState {
             capture_mark,
             cursors,
             only_reads,
+            serializable_query,
             unchecked,
             change_reports,
             relocating_table,
@@ -299,7 +309,8 @@ impl DistributedState {
             reserved_keys,
             catalog_before_ddl,
         } = statement;
-        (self.cursors, self.remote_work_done) = (cursors, remote_work_done);
+        (self.cursors, self.remote_work_done, self.serializable_query) =
+            (cursors, remote_work_done, serializable_query);
         (self.only_reads, self.change_reports, self.relocating_table) = (only_reads, change_reports, relocating_table);
         (self.captures_locally, self.reserved_keys, self.unchecked) = (captures_locally, reserved_keys, unchecked);
         (self.capture.mark, self.catalog_before_ddl) = (capture_mark, catalog_before_ddl);
@@ -342,6 +353,7 @@ impl DistributedState {
         (self.has_snapshot, self.began_writable) = (false, false);
         (self.snapshot_registration, self.imported_snapshot) = (None, None);
         self.snapshot_mode = SnapshotMode::Ordinary;
+        (self.query_snapshot, self.serializable_query) = (QuerySnapshot::default(), None);
         self.deferred_checks.clear();
     }
 
@@ -399,6 +411,11 @@ pub(crate) async fn acquire_participant(
     is_detached: bool,
     deadline: Option<Instant>,
 ) -> Result<Participant, SqlError> {
+    if !is_detached && !backend.remote_state.get().only_reads {
+        backend.remote_state.get_mut().query_snapshot.begin_write();
+    } else if !is_detached {
+        query_snapshot::before_read(backend, std::slice::from_ref(replica_set), deadline).await?;
+    }
     // The participant's snapshot includes all commits up to this one.
     let newest = backend.core.with_shard(|shard| shard.newest());
     let mut participant = connect_participant(backend, replica_set, deadline).await?;

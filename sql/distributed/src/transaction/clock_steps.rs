@@ -11,7 +11,7 @@ use cairn_sql_exec::failure::{serialization_failure, txn_error};
 use cairn_sql_exec::time_travel::settings::{ShardLimits, store_shard_limits};
 use cairn_sql_exec::time_travel::shards;
 use cairn_sql_exec::transaction::state::TransactionState;
-use cairn_sql_exec::transaction::timestamps::{self, CLOCK_PARAMETER};
+use cairn_sql_exec::transaction::timestamps::{self, ADVANCE_CAPABILITY, CLOCK_PARAMETER};
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Isolation, Parts, SharedClock, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -33,6 +33,11 @@ pub(crate) enum ClockStep {
     RaiseCeiling(u64),
     /// Fixes the block's snapshot: see [`Parts::read_at`]. Under READ COMMITTED it lasts until `Release`.
     ReadAt {
+        at: u64,
+        began: u64,
+    },
+    /// Like `ReadAt`, after validating the block's reads: see [`Parts::advance_to`].
+    AdvanceTo {
         at: u64,
         began: u64,
     },
@@ -86,6 +91,9 @@ impl ClockStep {
                 backend.remote_state.get_mut().pin = pin;
             }
             Self::ReadAt { at, began } => read_at(backend, Timestamp(at), Timestamp(began))?,
+            Self::AdvanceTo { at, began } => {
+                advance_snapshot(&backend.core, &mut backend.state, Timestamp(at), Timestamp(began))?;
+            }
             Self::Release => {
                 if let Some(active) = backend.state.active() {
                     active.txn.hold_snapshot(false);
@@ -176,6 +184,20 @@ pub(super) fn fix_snapshot(
     })
 }
 
+/// Like [`fix_snapshot`], for a serializable transaction that may have read already.
+pub(super) fn advance_snapshot(
+    core: &Core,
+    transaction: &mut TransactionState,
+    at: Timestamp,
+    began: Timestamp,
+) -> Result<(), SqlError> {
+    let active = transaction.active().ok_or_else(|| SqlError::internal("no transaction for a snapshot"))?;
+    core.with_shard(|shard| {
+        Parts::position_at(shard, at).ok_or_else(snapshot_lost_error)?;
+        Parts::advance_to(shard, &mut active.txn, at, began).map_err(txn_error)
+    })
+}
+
 fn snapshot_lost_error() -> SqlError {
     serialization_failure("a replica set no longer has the transaction's snapshot")
         .detail("Its leader has changed, or the connection to it was lost.")
@@ -185,11 +207,13 @@ fn snapshot_lost_error() -> SqlError {
 pub(crate) struct CarriedClock {
     own: Arc<SharedClock>,
     answer: Vec<u64>,
+    /// Whether the shard runs a release without [`ClockStep::AdvanceTo`].
+    pub(crate) lacks_advance: bool,
 }
 
 impl CarriedClock {
     pub(crate) fn new(own: Arc<SharedClock>) -> Self {
-        Self { own, answer: Vec::new() }
+        Self { own, answer: Vec::new(), lacks_advance: false }
     }
 
     /// Returns the step that precedes a request.
@@ -201,6 +225,7 @@ impl CarriedClock {
     pub(crate) fn receive(&mut self, body: &[u8]) {
         let value = body.strip_prefix(CLOCK_PARAMETER.as_bytes()).and_then(|rest| rest.strip_prefix(&[0]));
         let Some(value) = value.and_then(|value| std::str::from_utf8(value).ok()) else { return };
+        self.lacks_advance = !value.contains(ADVANCE_CAPABILITY);
         let mut numbers = value.split([' ', '\0']).filter_map(|word| word.parse::<u64>().ok());
         self.own.observe(Timestamp(numbers.next().unwrap_or(0)));
         self.answer = numbers.collect();

@@ -30,7 +30,7 @@ use crate::participant::databases;
 use crate::participant::pool::{self, Participant};
 use crate::schema::extensions;
 use crate::state::RemoteStateExt;
-use crate::transaction::deadlock;
+use crate::transaction::{deadlock, query_snapshot};
 
 /// Timeout for learning the outcome of an interrupted commit.
 pub(crate) const CANCEL_GRACE: Duration = Duration::from_secs(2);
@@ -65,8 +65,8 @@ async fn commit_participants(
     client: &mut impl Client,
 ) -> Result<(), SqlError> {
     let deadline = backend.statement_deadline();
-    let (only_reads, checks_reads) =
-        (pool::is_always_read_only(backend.remote_state.get(), &backend.state), pool::validates_reads(backend));
+    let only_reads = pool::is_always_read_only(backend.remote_state.get(), &backend.state);
+    let checks_reads = pool::validates_reads(backend) && !query_snapshot::is_read_only_at_one_time(backend, &parts);
     if (only_reads || !checks_reads) && parts.iter().any(|part| !part.has_work) {
         // Commit the participants that have only read: the outcome does not depend on them.
         let mut asked: Vec<Participant> = parts.extract_if(.., |part| !part.has_work).collect();

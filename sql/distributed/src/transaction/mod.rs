@@ -16,6 +16,7 @@ pub mod history_limits;
 pub(crate) mod lock_waits;
 #[doc(hidden)]
 pub mod move_cursors;
+pub(crate) mod query_snapshot;
 pub mod recovery;
 pub mod snapshot;
 pub(crate) mod snapshot_placement;

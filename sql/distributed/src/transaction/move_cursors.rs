@@ -165,8 +165,11 @@ pub(crate) async fn send<T: DeserializeOwned>(
 ) -> Result<T, SqlError> {
     let is_shared = matches!(request, CursorRequest::Share);
     let only_reads = std::mem::replace(&mut backend.remote_state.get_mut().only_reads, is_shared);
+    // A query must lock all its cursors before it chooses a time.
+    let query = backend.remote_state.get_mut().serializable_query.take();
     let acquired = pool::acquire_participant(backend, set, false, deadline).await;
-    backend.remote_state.get_mut().only_reads = only_reads;
+    let state = backend.remote_state.get_mut();
+    (state.only_reads, state.serializable_query) = (only_reads, query);
     let (mut participant, query) = (acquired?, Request::Cursor(cursor, request).to_query());
     let reply = backend.interruptible(deadline, messages::send(&mut participant.remote, set, &query)).await;
     pool::release_participant(backend.remote_state.get_mut(), participant);

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | REPEATABLE READ, or SERIALIZABLE READ ONLY | one for all shards, at its first statement |
 //! | READ COMMITTED, or a single plain query | one for each statement that reads several shards |
-//! | SERIALIZABLE READ WRITE | none: each shard takes its own, and the commit validates the reads |
+//! | SERIALIZABLE READ WRITE | one from the first query that needs a second shard: see `query_snapshot` |
 //!
 //! `snapshot_time` chooses the timestamp, and a participant receives it when it joins. `cairn_txn` describes in
 //! `shard/parts.rs` how a shard reads at it.
@@ -50,7 +50,7 @@ use crate::transaction::clock_steps::{ClockStep, fix_snapshot};
 use crate::transaction::lock_waits::remote_waits;
 use crate::transaction::snapshot_placement::DistributedSnapshot;
 use crate::transaction::snapshot_time::{Scope, SnapshotTime, TimeImage, is_one_process, leads_catalog_shard};
-use crate::transaction::{follower_reads, move_cursors};
+use crate::transaction::{follower_reads, move_cursors, query_snapshot};
 
 /// The setting with which a block guarantees to use one replica set, and so needs no clock round.
 const SINGLE_SHARD_SETTING: &str = "cairn.single_shard";
@@ -147,6 +147,8 @@ impl DistributedState {
             snapshot.time.send(&participant.replica_set, &mut participant.remote);
         } else if matches!(self.snapshot_mode, SnapshotMode::SingleShard(_)) {
             participant.remote.defer(Step::Clock(ClockStep::ReadNewest));
+        } else {
+            self.query_snapshot.send(participant);
         }
     }
 
@@ -211,6 +213,7 @@ pub async fn begin_distributed_read(
         backend.remote_state.get_mut().use_shard(CATALOG_SHARD)?;
     }
     ensure_current_placement(backend, prepared)?;
+    query_snapshot::begin_statement(backend, prepared, deadline).await?;
     if backend.state.active_ref().is_some_and(|active| active.catalog.is_some())
         && backend.accesses_remote_tables(prepared)
     {
@@ -292,7 +295,7 @@ fn begin_one_query(backend: &mut Backend) {
 }
 
 /// Returns whether a statement uses a permanent table that only the catalog shard stores.
-fn uses_catalog_shard(catalog: &Catalog, prepared: &Prepared) -> bool {
+pub(super) fn uses_catalog_shard(catalog: &Catalog, prepared: &Prepared) -> bool {
     let mut tables = prepared.tables().iter().filter_map(|used| catalog.table(used.table));
     tables
         .any(|table| table.clusters.is_empty() && table.distribution != Distribution::Globally && !table.is_temporary())
@@ -439,19 +442,22 @@ fn read_locally_at(backend: &mut Backend, time: &SnapshotTime) -> Result<(), Sql
     }
     // Later reads must see at least the local commits that this snapshot sees.
     backend.core.suspend_readers_until(backend.core.with_shard(|shard| shard.newest_index()));
-    fix_snapshot(&backend.core, &mut backend.state, time.at, time.began_on(CATALOG_SHARD).unwrap_or(time.at))
+    fix_snapshot(&backend.core, &mut backend.state, time.at, time.began_on_catalog_shard())
 }
 
 /// Gives the running statement a consistent snapshot of these replica sets and of the coordinator, unless the
-/// transaction has one or validates its reads.
+/// transaction has one, or the statement is a write whose reads the commit validates.
 pub(crate) async fn hold_statement_snapshot(
     backend: &mut Backend,
     replica_sets: &[Arc<str>],
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
     let state = backend.remote_state.get();
-    if state.snapshot().is_some() || !(locking::is_read_committed(&backend.state) || state.is_one_query()) {
+    if state.snapshot().is_some() {
         return Ok(());
+    }
+    if !(locking::is_read_committed(&backend.state) || state.is_one_query()) {
+        return Ok(query_snapshot::before_read(backend, replica_sets, deadline).await?);
     }
     for replica_set in replica_sets {
         match set_engine::engine_change_lock_command(backend, replica_set) {
@@ -459,12 +465,7 @@ pub(crate) async fn hold_statement_snapshot(
             None => pool::with_participant(backend, replica_set, false, deadline, async |_, _| Ok(())).await?,
         }
     }
-    // Between processes, the clock round waits for the prepared parts instead.
-    if Rc::strong_count(&backend.core.remote_state.get().schema_deliveries) > 1 && is_one_process(&backend.core) {
-        Box::pin(backend.interruptible(deadline, wait_for_schema_deliveries(&backend.core))).await?;
-    }
-    let time = SnapshotTime::choose(&backend.core, replica_sets, Scope::Statement);
-    let time = backend.interruptible(deadline, time).await??;
+    let time = choose_statement_time(backend, replica_sets, deadline).await?;
     read_locally_at(backend, &time)?;
     backend.remote_state.get_mut().holds_snapshot = true;
     let mut parts = backend.remote_state.get_mut().take_participants(replica_sets);
@@ -476,6 +477,20 @@ pub(crate) async fn hold_statement_snapshot(
     let responses = backend.interruptible(deadline, requests).await;
     parts.into_iter().for_each(|part| backend.remote_state.get_mut().put_back(part));
     Ok(responses?.into_iter().collect::<Result<(), SqlError>>()?)
+}
+
+/// Chooses a time for a statement that needs all these replica sets.
+pub(super) async fn choose_statement_time(
+    backend: &Backend,
+    replica_sets: &[Arc<str>],
+    deadline: Option<Instant>,
+) -> Result<SnapshotTime, SqlError> {
+    // Between processes, the clock round waits for the prepared parts instead.
+    if Rc::strong_count(&backend.core.remote_state.get().schema_deliveries) > 1 && is_one_process(&backend.core) {
+        Box::pin(backend.interruptible(deadline, wait_for_schema_deliveries(&backend.core))).await?;
+    }
+    let time = SnapshotTime::choose(&backend.core, replica_sets, Scope::Statement);
+    backend.interruptible(deadline, time).await?
 }
 
 /// Takes the snapshot out of a transaction that moves to another coordinator.

@@ -139,16 +139,29 @@ impl SnapshotTime {
         self.shards.get(shard).copied()
     }
 
+    pub(crate) fn began_on_catalog_shard(&self) -> Timestamp {
+        self.began_on(CATALOG_SHARD).unwrap_or(self.at)
+    }
+
     /// Makes a participant read at this time from its next request on. The snapshot must include its shard.
     pub(crate) fn send(&self, shard: &str, remote: &mut RemoteSession) {
         let (at, began) = (self.at.0, self.began_on(shard).unwrap_or(self.at).0);
         if let Some(follower) = self.followers.get(shard) {
             return remote.defer(Step::Clock(ClockStep::ReadOnFollower { at, needs: follower.needs.0 }));
         }
-        remote.defer(Step::Clock(ClockStep::ReadAt { at, began }));
+        self.defer(ClockStep::ReadAt { at, began }, remote);
+    }
+
+    /// Like [`Self::send`], for a serializable participant that may have read already.
+    pub(crate) fn advance(&self, shard: &str, remote: &mut RemoteSession) {
+        self.defer(ClockStep::AdvanceTo { at: self.at.0, began: self.began_on(shard).unwrap_or(self.at).0 }, remote);
+    }
+
+    fn defer(&self, step: ClockStep, remote: &mut RemoteSession) {
+        remote.defer(Step::Clock(step));
         // Within one process, no reader survives the shard.
         if !self.answers.is_empty() {
-            remote.defer(Step::Clock(ClockStep::RaiseCeiling(at)));
+            remote.defer(Step::Clock(ClockStep::RaiseCeiling(self.at.0)));
         }
     }
 

@@ -23,6 +23,10 @@ use crate::scopes::ConnectionScope;
 /// The ParameterStatus in which a participant reports its clock, followed by a space and any answer.
 pub const CLOCK_PARAMETER: &str = "cairn.clock";
 
+/// The word with which a clock report says that the shard can advance a snapshot. Earlier releases read only numbers.
+#[doc(hidden)]
+pub const ADVANCE_CAPABILITY: &str = "advance";
+
 /// The clock offset above which a commit does not wait any longer, and the server warns.
 pub const OFFSET_MAX: Duration = Duration::from_millis(500);
 
@@ -182,7 +186,8 @@ pub fn report_clock(backend: &mut Backend, answer: &str) {
 pub(crate) fn take_clock_report(core: &Core, connection: &mut ConnectionScope) -> Option<(&'static str, String)> {
     let at = connection.unreported_settings.iter().position(|name| *name == CLOCK_PARAMETER)?;
     let answer = std::mem::take(&mut connection.clock_answer);
-    Some((connection.unreported_settings.remove(at), format!("{} {answer}", core.shared_clock().now().0)))
+    let report = format!("{} {answer} {ADVANCE_CAPABILITY}", core.shared_clock().now().0);
+    Some((connection.unreported_settings.remove(at), report))
 }
 
 /// Waits briefly for the decisions of the parts that are prepared now, so that the clock passes their commits. Returns

@@ -3,6 +3,7 @@
 mod compute_tier;
 mod followers;
 mod past;
+mod plain_blocks;
 
 use std::sync::mpsc::{Sender, TryRecvError, channel};
 use std::thread::JoinHandle;

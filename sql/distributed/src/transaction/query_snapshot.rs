@@ -1,0 +1,162 @@
+//! One snapshot for the queries of a SERIALIZABLE READ WRITE transaction.
+//!
+//! While such a transaction uses one shard, that shard takes its own snapshot, which costs no message. When a query
+//! needs a further shard, the coordinator chooses a time. Each shard that the transaction has used validates the earlier
+//! reads and advances to that time, and the others join at it. Later queries keep the time, and a transaction that ends
+//! without a write commits at it, without validation.
+//!
+//! A write may advance its shard alone, so it discards the time. The commit then validates all reads, and only a query
+//! that reads several shards by itself chooses a new time.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use cairn_sql_binder::utility::IsolationLevel;
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_types::SqlError;
+use cairn_txn::Timestamp;
+use futures::future::join_all;
+
+use crate::participant::pool::{self, Participant};
+use crate::state::RemoteStateExt;
+use crate::transaction::clock_steps::advance_snapshot;
+use crate::transaction::move_cursors::changes_or_locks;
+use crate::transaction::snapshot::{choose_statement_time, sets_in_use, uses_catalog_shard};
+use crate::transaction::snapshot_time::{SnapshotTime, is_one_process, leads_catalog_shard};
+
+/// The time at which a transaction's queries read.
+#[derive(Default)]
+pub(crate) struct QuerySnapshot {
+    time: Option<SnapshotTime>,
+    /// The coordinator's own snapshot when `time` was chosen. A wait for an advisory lock can advance it.
+    local: Timestamp,
+    /// Whether a statement has used an undistributed table.
+    uses_catalog_shard: bool,
+    /// Whether a statement has changed or locked rows.
+    has_written: bool,
+}
+
+/// A running statement that reads at the [`QuerySnapshot`].
+#[derive(Clone, Copy)]
+pub(crate) struct SerializableQuery {
+    uses_catalog_shard: bool,
+}
+
+impl QuerySnapshot {
+    /// Records that the transaction is about to change or lock rows.
+    pub(crate) fn begin_write(&mut self) {
+        (self.time, self.has_written) = (None, true);
+    }
+
+    /// Makes a new participant read at the time, if that covers its shard.
+    pub(crate) fn send(&self, participant: &mut Participant) {
+        if let Some(time) = self.time.as_ref().filter(|time| time.began_on(&participant.replica_set).is_some()) {
+            time.send(&participant.replica_set, &mut participant.remote);
+            participant.read_at = time.at;
+            // The participant does not see a table that was rewritten after the time.
+            participant.newest = participant.newest.min(time.at);
+        }
+    }
+}
+
+/// Records what a statement is about to do. A query of undistributed tables gets the snapshot of the other shards.
+pub(crate) async fn begin_statement(
+    backend: &mut Backend,
+    prepared: &Prepared,
+    deadline: Option<Instant>,
+) -> Result<(), SqlError> {
+    let is_serializable =
+        backend.state.active_ref().is_some_and(|active| active.isolation == IsolationLevel::Serializable);
+    let state = backend.remote_state.get();
+    if !is_serializable || state.is_one_query() || pool::is_always_read_only(state, &backend.state) {
+        return Ok(());
+    }
+    let (catalog, state) = (backend.catalog(), backend.remote_state.get_mut());
+    let (own, is_local) = (&mut state.query_snapshot, uses_catalog_shard(&catalog, prepared));
+    own.uses_catalog_shard |= is_local;
+    if prepared.query().is_none() || changes_or_locks(prepared) {
+        own.begin_write();
+        return Ok(());
+    }
+    let mut rewrites = prepared.tables().iter().filter_map(|used| Some(catalog.table(used.table)?.rewritten_at));
+    own.time.take_if(|time| rewrites.any(|at| at != Timestamp::MAX && time.at < at));
+    state.serializable_query = Some(SerializableQuery { uses_catalog_shard: is_local });
+    if is_local && state.has_participants() { Box::pin(before_read(backend, &[], deadline)).await } else { Ok(()) }
+}
+
+/// Gives the running query one snapshot of these shards and of those that the transaction has used.
+pub(crate) async fn before_read(
+    backend: &mut Backend,
+    shards: &[Arc<str>],
+    deadline: Option<Instant>,
+) -> Result<(), SqlError> {
+    if is_needed(backend, shards) { Box::pin(advance(backend, shards, deadline)).await } else { Ok(()) }
+}
+
+/// Returns whether a query of these shards needs a new time.
+pub(crate) fn is_needed(backend: &Backend, shards: &[Arc<str>]) -> bool {
+    let state = backend.remote_state.get();
+    let Some(query) = state.serializable_query else { return false };
+    let own = &state.query_snapshot;
+    let mut enlisted = state.participants.iter().filter(|part| part.is_enlisted);
+    let earlier = match own.has_written {
+        true => 0,
+        false => enlisted.clone().filter(|part| !shards.contains(&part.replica_set)).count(),
+    };
+    let is_covered = |time: &SnapshotTime| shards.iter().all(|shard| time.began_on(shard).is_some());
+    let counts_catalog_shard = query.uses_catalog_shard || own.uses_catalog_shard && !own.has_written;
+    shards.len() + earlier + usize::from(counts_catalog_shard) > 1
+        && !(own.time.as_ref().is_some_and(is_covered) && reads_at_one_time(backend, enlisted.clone()))
+        // During a rolling upgrade, only the commit validates the reads.
+        && enlisted.all(|part| part.remote.can_advance())
+}
+
+/// Returns whether the coordinator and these participants all read at the transaction's time.
+fn reads_at_one_time<'a>(backend: &Backend, mut parts: impl Iterator<Item = &'a Participant>) -> bool {
+    let own = &backend.remote_state.get().query_snapshot;
+    let is_local_unchanged = !leads_catalog_shard(&backend.core)
+        || backend.state.active_ref().is_some_and(|active| active.txn.snapshot() == own.local);
+    own.time.as_ref().is_some_and(|time| is_local_unchanged && parts.all(|part| part.read_at == time.at))
+}
+
+/// Returns whether the transaction has only read, and all at one time. It then commits without validation.
+pub(crate) fn is_read_only_at_one_time(backend: &Backend, parts: &[Participant]) -> bool {
+    reads_at_one_time(backend, parts.iter())
+        && parts.iter().all(|part| !part.has_work)
+        && backend.state.active_ref().is_some_and(|active| !active.txn.has_writes())
+}
+
+/// Chooses a new time. Fails with 40001 if an earlier read is no longer valid at it.
+async fn advance(backend: &mut Backend, shards: &[Arc<str>], deadline: Option<Instant>) -> Result<(), SqlError> {
+    let (core, state) = (backend.core.clone(), backend.remote_state.get_mut());
+    state.query_snapshot.time = None;
+    let enlisted = state.participants.iter().filter(|part| part.is_enlisted);
+    let enlisted = Vec::from_iter(enlisted.map(|part| part.replica_set.clone()));
+    let mut wanted = [shards, &enlisted].concat();
+    // Further shards cost nothing here. Between processes, a query must not depend on a shard that it does not use.
+    if is_one_process(&core) {
+        wanted.extend(sets_in_use(&core, &backend.catalog()).iter().cloned());
+    }
+    wanted.sort_unstable();
+    wanted.dedup();
+    let time = choose_statement_time(backend, &wanted, deadline).await?;
+    if leads_catalog_shard(&core) {
+        // Later reads must see at least the local commits that this snapshot sees.
+        core.suspend_readers_until(core.with_shard(|shard| shard.newest_index()));
+        advance_snapshot(&core, &mut backend.state, time.at, time.began_on_catalog_shard())?;
+    }
+    let mut parts = backend.remote_state.get_mut().take_participants(&enlisted);
+    let requests = join_all(parts.iter_mut().map(|part| {
+        part.read_at = time.at;
+        time.advance(&part.replica_set, &mut part.remote);
+        part.remote.send_steps()
+    }));
+    let responses = backend.interruptible(deadline, requests).await;
+    parts.into_iter().for_each(|part| backend.remote_state.get_mut().put_back(part));
+    responses?.into_iter().collect::<Result<(), SqlError>>()?;
+    let local = backend.with_txn(|_, txn| txn.snapshot());
+    let own = &mut backend.remote_state.get_mut().query_snapshot;
+    (own.time, own.local) = (Some(time), local);
+    Ok(())
+}
