@@ -300,8 +300,12 @@ impl Sources {
                 parameter.split_once('=').ok_or_else(|| format!("option -c needs KEY=VALUE, got \"{parameter}\""))?;
             assignments.push(assignment("-c", key.trim(), value.trim().to_owned()));
         }
+        let variables = environment()?;
+        for (name, _) in variables.iter().filter(|(name, value)| cairn_config::is_unknown_variable(name, value)) {
+            crate::process::print_error(&format!("warning: ignoring the unknown environment variable {name}"));
+        }
         let (config, keys) =
-            Config::with_assigned_keys(self.config.as_deref(), environment()?.into_iter(), assignments, &check_setting)
+            Config::with_assigned_keys(self.config.as_deref(), variables.into_iter(), assignments, &check_setting)
                 .map_err(|error| error.to_string())?;
         let mut options = run::options(config, engines);
         if keys.contains(&run::HISTORY_KEY) {

@@ -8,7 +8,7 @@ use crate::keys::{self, KEYS};
 use crate::ldap::Ldap;
 use crate::tier::{self, Tier};
 use crate::users::User;
-use crate::{compat, toml_file, yaml};
+use crate::{toml_file, yaml};
 
 /// The complete configuration of a server.
 #[derive(Clone, Debug, PartialEq)]
@@ -416,7 +416,7 @@ impl Config {
             Some(path) => assignments = yaml::read(path)?,
             None => {}
         }
-        assignments.extend(from_environment(environment)?);
+        assignments.extend(crate::environment::assignments(environment)?);
         assignments.extend(command_line);
         for assignment in &assignments {
             config.assign(assignment, check)?;
@@ -576,48 +576,6 @@ impl Config {
         }
         Ok(())
     }
-}
-
-/// The documented variables of the command line, the build and the tests, without their prefix.
-const OTHER_VARIABLES: &str = "TSEARCH_DATA BAKED_MUTATIONS BATCHES BIN BUGS CHURN_MINUTES COMMANDS COMPARE_PORT CONFIG_FILE CORPUS \
-    CORPUS_PARTS HANDOVERS INVERTED_QUERIES \
-    CORPUS_MODE CRASHES CYCLES DUMPS FAULT FAULTS FIXTURE MODEL_SECONDS MUTATIONS PAST_READS PREEMPTIONS PSQL QUERIES \
-    FUNCTION_ROUNDS OLD_BIN QUICK_PACKAGES RECORD_PORT REWRITES ROUNDS ROWS SEED SEEDS SPREAD_QUERIES TEXTS TOOLS";
-
-/// Converts variables such as `CAIRN_PG_LISTEN` to assignments. An unknown variable with the prefix is an error.
-fn from_environment(variables: impl Iterator<Item = (String, String)>) -> Result<Vec<Assignment>, ConfigError> {
-    let mut assignments = Vec::new();
-    for (name, value) in variables.filter(|(name, _)| name.starts_with("CAIRN_")) {
-        if OTHER_VARIABLES.split(' ').any(|other| name.strip_prefix("CAIRN_") == Some(other)) {
-            continue;
-        }
-        let source = format!("environment variable {name}");
-        match KEYS.iter().find(|key| key.env == compat::current(compat::VARIABLES, &name)) {
-            Some(key) => assignments.push(Assignment { key: key.path.to_owned(), value, source }),
-            None if is_service_link(&name, &value) => {}
-            None => {
-                let names = KEYS.iter().map(|key| key.env);
-                return Err(ConfigError::UnknownKey {
-                    nearest: closest(&name, names),
-                    key: name,
-                    source_name: "the environment".to_owned(),
-                });
-            }
-        }
-    }
-    Ok(assignments)
-}
-
-/// Returns whether Kubernetes sets such a variable for a service whose name begins with `cairn`.
-fn is_service_link(name: &str, value: &str) -> bool {
-    let is_protocol = |word: &str| ["tcp", "udp", "sctp"].iter().any(|known| known.eq_ignore_ascii_case(word));
-    let words: Vec<&str> = name.split('_').collect();
-    // CAIRN_SERVICE_HOST, CAIRN_SERVICE_PORT_PG
-    words.windows(2).any(|pair| matches!(pair, ["SERVICE", "HOST" | "PORT"]))
-        // CAIRN_PORT_4327_TCP_ADDR
-        || words.windows(3).any(|three| three[0] == "PORT" && three[1].parse::<u16>().is_ok() && is_protocol(three[2]))
-        // CAIRN_PORT=tcp://10.0.0.1:4327
-        || name.ends_with("_PORT") && value.split_once("://").is_some_and(|(scheme, _)| is_protocol(scheme))
 }
 
 fn nearest(key: &str) -> Option<String> {

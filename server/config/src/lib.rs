@@ -26,6 +26,7 @@ mod compat;
 mod concurrency_control;
 mod config;
 mod cql;
+mod environment;
 mod failure_domain;
 mod keys;
 mod ldap;
@@ -42,6 +43,8 @@ pub use config::{
     Assignment, AuthMethod, Config, ConfigError, Durability, LogDevice, PeerTls, Priority, SettingCheck, TlsFiles,
     TraceFormat, Validation, default_yaml,
 };
+#[doc(hidden)]
+pub use environment::is_unknown_variable;
 pub use keys::{REPLICATION_FACTOR_MAX, WEIGHT_MAX, name as checked_name, with_default_host};
 pub use ldap::{Ldap, LdapServer};
 #[doc(hidden)]

@@ -148,6 +148,7 @@ fn yaml_scalars_keep_their_spelling_where_a_key_takes_text() {
 fn service_variables_of_kubernetes_are_ignored() {
     let accepts = |name: &str, value: &str| {
         Config::from_sources(None, [(name.to_owned(), value.to_owned())].into_iter(), vec![], &check).is_ok()
+            && !crate::is_unknown_variable(name, value)
     };
     for service in ["CAIRN", "CAIRN_PG", "CAIRN_PEER", "CAIRN_0"] {
         for suffix in ["SERVICE_HOST", "SERVICE_PORT", "SERVICE_PORT_SQL", "PORT_4327_TCP", "PORT_53_UDP_PROTO"] {

@@ -150,6 +150,13 @@ fn the_variables_of_the_tests_do_not_stop_a_server() {
     }
     server.restart().expect("a start");
     server.kill();
+    let of_others = ["CAIRN_VERSION", "CAIRN_URL", "CAIRN_HOST", "CAIRN_PORT", "CAIRN_USER", "CAIRN_HOME", "CAIRN_DB"];
+    of_others.iter().for_each(|name| server.set_environment(name, "1"));
+    server.restart().expect("the variables of applications do not stop the server");
+    for name in of_others {
+        assert!(server.stderr().contains(&format!("warning: ignoring the unknown environment variable {name}\n")));
+    }
+    server.kill();
     server.set_environment("CAIRN_PG_PASWORD", "mistyped");
     assert!(server.refused().contains("CAIRN_PG_PASSWORD"));
 }
