@@ -65,9 +65,14 @@ impl Clock {
         }
     }
 
+    /// Returns whether the transaction has given a key a time to live.
+    pub(crate) fn has_written_expiries(&self) -> bool {
+        !self.written.is_empty()
+    }
+
     /// Waits for the queued writes, and extends each time to live by what has passed since it was computed.
     pub(crate) async fn restart_expiries(&self, session: &mut Session) -> Result<()> {
-        if self.written.is_empty() {
+        if !self.has_written_expiries() {
             return Ok(());
         }
         session.send_queued().await?;

@@ -224,6 +224,10 @@ impl Keyspace {
             notifications::signal_ready(&mut self.sql, &key);
         }
         self.sql.database = selected;
+        // A deferred trigger or constraint may wait too, so it must run before the delay is measured.
+        if self.transaction.clock.has_written_expiries() && self.has_user_rules().await? {
+            self.sql.queue("SET CONSTRAINTS ALL IMMEDIATE", &[]);
+        }
         self.transaction.clock.restart_expiries(&mut self.sql).await
     }
 }

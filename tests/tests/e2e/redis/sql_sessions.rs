@@ -77,6 +77,27 @@ fn a_time_to_live_counts_from_the_end_of_a_wait() {
 }
 
 #[test]
+fn a_time_to_live_counts_from_the_end_of_a_deferred_triggers_wait() {
+    let (server, port) = start(&[]);
+    let (mut redis, mut holder, mut observer) = (connect(port), server.connect(), server.connect());
+    redis.run("set other v");
+    holder.ok("create table gate as select 1 as id;
+        create function pass() returns trigger language plpgsql
+        as 'begin perform from public.gate for update; return null; end';
+        create constraint trigger pass after insert on redis.keys initially deferred
+        for each row execute function pass()");
+    holder.ok("begin; select from gate for update");
+    redis.send(&["set", "k", "v", "nx", "ex", "1000"]).expect("a request");
+    observer.until_one_waits(60);
+    holder.ok("select pg_sleep(0.1)");
+    let released = holder.ok("select clock_timestamp()").text();
+    holder.ok("rollback");
+    assert_eq!(next(&mut redis), "OK");
+    let is_whole = format!("select expires_at > timestamptz '{released}' + '999.98 s' from redis.keys where key = 'k'");
+    assert_eq!(observer.ok(&is_whole).text(), "t");
+}
+
+#[test]
 fn channels_and_locks_need_the_role() {
     let (server, port) = start(&[]);
     let (mut redis, mut sql) = (connect(port), server.connect());
