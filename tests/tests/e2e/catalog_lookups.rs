@@ -100,3 +100,24 @@ fn a_transaction_finds_its_locks_by_its_id() {
         (select virtualtransaction from pg_locks where transactionid = pg_current_xact_id()::xid)";
     assert_eq!(client.ok(query).value(), "ShareLock");
 }
+
+#[test]
+fn a_query_of_the_catalogs_does_not_find_the_table_that_it_fills() {
+    let server = Server::start(&["instance.memory=true"]);
+    let mut client = server.connect();
+    client.ok("create table names as select unnest(array['names', 'made']) as name;
+        create function same(text) returns text language plpgsql as 'begin return $1; end'");
+    for kind in ["table", "temporary table", "materialized view"] {
+        for query in [
+            "select relname from pg_class where relname in ('names', 'made')",
+            "select name from names join pg_class on relname = name",
+            "select name from names where name in (select table_name from information_schema.columns)",
+            "select same(name) from names join pg_type on typname = name",
+            "select name from names join pg_stat_user_tables on relname = name",
+        ] {
+            let made = client.ok(&format!("begin; create {kind} made as {query}; table made"));
+            assert_eq!(made.text(), "names", "{kind}: {query}");
+            client.ok("rollback");
+        }
+    }
+}

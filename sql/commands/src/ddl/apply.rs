@@ -12,7 +12,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 
-use cairn_sql_binder::tree::Query;
 use cairn_sql_catalog::bucket_hash::check_bucket_hashes;
 use cairn_sql_catalog::expiry::check_expiring_tables;
 use cairn_sql_catalog::routine::called_routines;
@@ -27,13 +26,12 @@ use cairn_sql_exec::core::slots::sources;
 use cairn_sql_exec::execute::{bulk_load, select};
 use cairn_sql_exec::failure::{Failure, txn_error};
 use cairn_sql_exec::layers::BoxFuture;
-use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::transaction::control::copy_sequence_counter;
 use cairn_sql_exec::transaction::locks::table_tag;
 use cairn_sql_exec::transaction::partition_locks::has_narrow_locks;
 use cairn_sql_short::Stop;
 use cairn_sql_short::ddl::{DataContext, ScanPosition, Step, Task};
-use cairn_sql_types::{Datum, SqlError};
+use cairn_sql_types::SqlError;
 use cairn_txn::TableLockMode;
 
 use crate::ddl::locking::{Binding, stale_binding_error};
@@ -378,12 +376,9 @@ pub(crate) async fn run_steps(
 pub(crate) async fn fill_table_from_query(
     backend: &mut Backend,
     table: &Arc<Table>,
-    query: &Query,
-    prepared: &Prepared,
-    params: &[Datum],
+    mut running: select::RunningQuery,
     deadline: Option<Instant>,
 ) -> Result<u64, Failure> {
-    let mut running = select::start_query(backend, query, prepared, params, deadline).await?;
     let mut count = 0;
     while let Some(rows) = backend.interruptible(deadline, running.rows.next()).await? {
         backend.check_interrupts(deadline)?;

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use cairn_base::Timestamp;
 use cairn_sql_binder::ddl::{CreateTable, NewColumn, NewForeignKey, TablePart};
-use cairn_sql_binder::tree::{Query, Statement};
+use cairn_sql_binder::tree::Query;
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::comment::{Subject, class};
 use cairn_sql_catalog::functions::constraint_by_name;
@@ -350,17 +350,14 @@ pub(crate) async fn create_table_as(
         let materialized = matches!(new.kind, TableKind::Materialized(_));
         return Ok(Completed::tag(if materialized { "CREATE MATERIALIZED VIEW" } else { "CREATE TABLE AS" }));
     }
-    let mut staged = stages::materialize_staged_query(backend, query, prepared, params, deadline).await?;
-    if staged.is_none()
-        && prepared.tables().is_empty()
-        && prepared.bound.as_ref().is_some_and(|bound| bound.flags.system)
-    {
-        // A query of the system catalogs must not find the new table.
-        let fragment = |query: Query| stages::statement_fragment(prepared, Statement::Query(Box::new(query)));
-        let inner = fragment(query.clone())?;
-        let rows = Box::pin(select::collect_query(backend, &inner, params, deadline)).await?.rows;
-        staged = Some(fragment(Query::of_rows(query.columns.clone(), rows.into()))?);
-    }
+    let staged = stages::materialize_staged_query(backend, query, prepared, params, deadline).await?;
+    let (query, prepared) =
+        (staged.as_ref().and_then(Prepared::query).unwrap_or(query), staged.as_ref().unwrap_or(prepared));
+    // A query of the system catalogs must not find the new table.
+    let earlier = match locked.prepared.bound.as_ref().is_some_and(|bound| bound.flags.system) {
+        true => Some(select::QueryOverCatalog::plan(backend, (query, prepared), params, deadline).await?),
+        false => None,
+    };
     let created = Cell::new(None);
     let change = |ddl: &mut DdlContext<'_>| {
         created.set(Some(ddl.new_table(new)?.oid));
@@ -371,9 +368,10 @@ pub(crate) async fn create_table_as(
     let table = table.ok_or_else(|| SqlError::internal("new table is missing from the catalog"))?;
     crate::capture::capture_new_table(backend, new)?;
     backend.remote.create_new_remote_table(backend, new.schema, &new.name, deadline).await?;
-    let query = staged.as_ref().and_then(Prepared::query).unwrap_or(query);
-    let count =
-        apply::fill_table_from_query(backend, &table, query, staged.as_ref().unwrap_or(prepared), params, deadline)
-            .await?;
+    let running = match earlier {
+        Some(earlier) => earlier.start(backend, prepared, params, deadline).await?,
+        None => select::start_query(backend, query, prepared, params, deadline).await?,
+    };
+    let count = apply::fill_table_from_query(backend, &table, running, deadline).await?;
     Ok(Completed::rows("SELECT", count))
 }

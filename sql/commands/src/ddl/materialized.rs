@@ -80,8 +80,9 @@ async fn replace_view_rows(
     if let Some(query) = query {
         let table = backend.catalog().table(table.oid).cloned();
         let table = table.ok_or_else(|| SqlError::internal("locked table is missing from the catalog"))?;
-        apply::fill_table_from_query(backend, &table, query, materialized.as_ref().unwrap_or(prepared), &[], deadline)
-            .await?;
+        let running =
+            select::start_query(backend, query, materialized.as_ref().unwrap_or(prepared), &[], deadline).await?;
+        apply::fill_table_from_query(backend, &table, running, deadline).await?;
         let index = |ddl: &mut DdlContext<'_>| {
             let fill = |index: &Arc<Index>| Task::FillIndex { table: table.clone(), index: index.clone() };
             ddl.tasks.extend(table.indexes.iter().map(fill));

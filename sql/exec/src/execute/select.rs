@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
-use cairn_base::LogIndex;
+use cairn_base::{LogIndex, Timestamp};
 use cairn_sql_analytics::{Analytics, Input, PreparedQuery, Rows};
 use cairn_sql_binder::partition_pushdown::with_pushed_conditions;
 use cairn_sql_binder::tree::{OutputColumn, Query, Statement};
+use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::changes::without_later_partitions;
 use cairn_sql_short::{RowSink, RowView};
 use cairn_sql_types::memory_quota::MemoryQuota;
@@ -223,28 +224,85 @@ fn start_query_future<'a>(
     deadline: Option<Instant>,
 ) -> BoxFuture<'a, Result<RunningQuery, Failure>> {
     Box::pin(async move {
-        let core = backend.core.clone();
-        let cached = prepared.analytics.borrow().clone();
-        let planned = match cached {
-            Some(planned) => planned,
-            None => {
-                let quota = backend.memory_quota().if_limited();
-                let planning = core.analytics.prepare_with_quota(
-                    Arc::new(with_pushed_conditions(query)),
-                    prepared.params().to_vec(),
-                    quota,
-                );
-                match backend.interruptible(deadline, planning).await? {
-                    Ok(planned) => prepared.analytics.borrow_mut().insert(planned).clone(),
-                    Err(refusal) => {
-                        Box::pin(plan_over_short_rows(backend, query, prepared, params, deadline, refusal)).await?
-                    }
-                }
-            }
-        };
+        let planned = plan_query(backend, query, prepared, params, deadline).await?;
         let start = run_plan(planned, backend.memory_quota());
         lock_query_partitions(backend, (Some(query), prepared), params, None, deadline).await?;
         start_on_pool(backend, Box::new(start), None, prepared, params, deadline).await
+    })
+}
+
+/// A query whose system tables will show the catalog as it was when the query was planned.
+#[doc(hidden)]
+pub struct QueryOverCatalog {
+    planned: Arc<PreparedQuery>,
+    catalog: Arc<Catalog>,
+}
+
+impl QueryOverCatalog {
+    /// Plans a query, and locks the partitions that it reads.
+    pub fn plan<'a>(
+        backend: &'a mut Backend,
+        (query, prepared): (&'a Query, &'a Prepared),
+        params: &'a [Datum],
+        deadline: Option<Instant>,
+    ) -> BoxFuture<'a, Result<Self, Failure>> {
+        Box::pin(async move {
+            let planned = plan_query(backend, query, prepared, params, deadline).await?;
+            lock_query_partitions(backend, (Some(query), prepared), params, None, deadline).await?;
+            Ok(Self { planned, catalog: backend.catalog() })
+        })
+    }
+
+    /// Starts it, like [`start_query`].
+    pub fn start<'a>(
+        self,
+        backend: &'a mut Backend,
+        prepared: &'a Prepared,
+        params: &'a [Datum],
+        deadline: Option<Instant>,
+    ) -> BoxFuture<'a, Result<RunningQuery, Failure>> {
+        let (run, catalog) = (run_plan(self.planned, backend.memory_quota()), self.catalog);
+        let start = move |analytics: &Analytics, input: Input| {
+            let catalog = catalog_at(catalog, input.view.at());
+            run(analytics, Input { catalog, ..input })
+        };
+        start_on_pool(backend, Box::new(start), None, prepared, params, deadline)
+    }
+}
+
+/// Removes the partitions that were attached after a snapshot.
+fn catalog_at(catalog: Arc<Catalog>, at: Timestamp) -> Arc<Catalog> {
+    without_later_partitions(&catalog, at).map_or(catalog, |mut earlier| {
+        earlier.renew_version();
+        Arc::new(earlier)
+    })
+}
+
+async fn plan_query(
+    backend: &mut Backend,
+    query: &Query,
+    prepared: &Prepared,
+    params: &[Datum],
+    deadline: Option<Instant>,
+) -> Result<Arc<PreparedQuery>, Failure> {
+    let core = backend.core.clone();
+    let cached = prepared.analytics.borrow().clone();
+    Ok(match cached {
+        Some(planned) => planned,
+        None => {
+            let quota = backend.memory_quota().if_limited();
+            let planning = core.analytics.prepare_with_quota(
+                Arc::new(with_pushed_conditions(query)),
+                prepared.params().to_vec(),
+                quota,
+            );
+            match backend.interruptible(deadline, planning).await? {
+                Ok(planned) => prepared.analytics.borrow_mut().insert(planned).clone(),
+                Err(refusal) => {
+                    Box::pin(plan_over_short_rows(backend, query, prepared, params, deadline, refusal)).await?
+                }
+            }
+        }
     })
 }
 
@@ -311,10 +369,7 @@ pub fn start_on_pool<'a>(
             interrupts::wait_applied(backend, frozen.ready, &spaces, deadline).await?;
         }
         let view = frozen.view;
-        let catalog = without_later_partitions(&catalog, view.at()).map_or(catalog, |mut earlier| {
-            earlier.renew_version();
-            Arc::new(earlier)
-        });
+        let catalog = catalog_at(catalog, view.at());
         let reads = view.read_log().clone();
         let cancel = Arc::new(AtomicBool::new(false));
         let set_config = Arc::default();
