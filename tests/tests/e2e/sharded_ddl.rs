@@ -204,6 +204,18 @@ fn intarray_of_another_database_does_not_replace_operators() {
     assert_eq!(ours.ok(QUERY).value(), "1");
     ours.ok("alter table t add check (a @> '{1}'); create index on t (id) where a && '{2}'; update t set a = a || 2");
     assert_eq!(theirs.err("select from u where a @> '{1}'"), "22004");
+
+    // The shard drops the extension with its last user, although the other database still has a table there.
+    let installed =
+        || tiers.connect_directly(0).ok("select count(*) from pg_extension where extname = 'intarray'").text();
+    assert_eq!(installed(), "1");
+    theirs.ok("drop extension intarray");
+    eventually(30, "the shard drops the extension", || installed() == "0");
+    ours.ok("create function has_one(int[]) returns bool immutable language sql as 'select $1 @> array[1]';
+        create index on t (has_one(a))");
+    ours.ok("create extension intarray");
+    ours.ok("drop extension intarray");
+    eventually(30, "the shard drops it again", || installed() == "0");
 }
 
 #[test]

@@ -128,20 +128,23 @@ impl RemoteSchema<'_> {
                 literal(&format!("ALTER EXTENSION {} SET SCHEMA {schema}", quote_ident(&extension.name)))
             );
             commands.push(format!("DO {}", literal(&block)));
+            commands.extend((&*extension.name == "intarray").then(|| register_intarray(&schema, mark)));
         }
         commands
     }
 
     /// Builds the command that drops `intarray` if the coordinator lacks it. Other leftover extensions do no harm, but
-    /// its operators replace built-in ones in the functions of indexes. As in [`Self::extension_moves`], the tables
-    /// of another database keep it.
+    /// its operators replace built-in ones in the functions of indexes. It stays while its comment lists another
+    /// cluster. Without a list, the tables of any other cluster keep it.
     #[doc(hidden)]
     pub fn drop_leftover_operators(self, mark: &str) -> Option<String> {
         let block = format!(
-            "BEGIN IF EXISTS (SELECT FROM pg_extension WHERE extname = 'intarray') \
-             THEN IF NOT EXISTS (SELECT FROM pg_class WHERE relkind = 'r' AND oid >= 16384 \
-             AND obj_description(oid, 'pg_class') <> {}) THEN DROP EXTENSION intarray; END IF; END IF; \
-             EXCEPTION WHEN dependent_objects_still_exist THEN NULL; END",
+            "DECLARE users text := replace({INTARRAY_COMMENT}, ' ' || {0}, ''); \
+             BEGIN IF EXISTS (SELECT FROM pg_extension WHERE extname = 'intarray') THEN \
+             IF users = '{USED_BY}' OR NOT EXISTS (SELECT FROM pg_class WHERE relkind = 'r' AND oid >= 16384 \
+             AND obj_description(oid, 'pg_class') <> {0}) THEN DROP EXTENSION intarray; \
+             ELSIF users <> {INTARRAY_COMMENT} THEN EXECUTE format('COMMENT ON EXTENSION intarray IS %L', users); \
+             END IF; END IF; EXCEPTION WHEN dependent_objects_still_exist THEN NULL; END",
             literal(mark)
         );
         self.catalog.extension("intarray").is_none().then(|| format!("DO {}", literal(&block)))
@@ -408,4 +411,23 @@ fn new_labels(was: &Labels, is: &Labels) -> Vec<String> {
 
 fn ids(types: &[Arc<UserType>]) -> BTreeSet<TypeId> {
     types.iter().map(|ty| ty.id).collect()
+}
+
+/// The start of the comment on a shard's `intarray`. The ids of the clusters that have the extension follow.
+const USED_BY: &str = "used by";
+const INTARRAY_COMMENT: &str =
+    "(SELECT obj_description(oid, 'pg_extension') FROM pg_extension WHERE extname = 'intarray')";
+
+/// Builds the command that creates `intarray` and adds a cluster to its users. The users of an extension that an
+/// earlier release or an administrator has created are unknown, so it gets no list.
+fn register_intarray(schema: &str, mark: &str) -> String {
+    let (create, mark) = (literal(&format!("CREATE EXTENSION intarray SCHEMA {schema}")), literal(mark));
+    let block = format!(
+        "DECLARE users text := {INTARRAY_COMMENT}; \
+         BEGIN IF NOT EXISTS (SELECT FROM pg_extension WHERE extname = 'intarray') \
+         THEN EXECUTE {create}; users := '{USED_BY}'; END IF; \
+         IF starts_with(users, '{USED_BY}') AND strpos(users, {mark}) = 0 \
+         THEN EXECUTE format('COMMENT ON EXTENSION intarray IS %L', users || ' ' || {mark}); END IF; END"
+    );
+    format!("DO {}", literal(&block))
 }
