@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use cairn_sql_session::lending::LoanSlot;
 use cairn_sql_session::{AccessPolicy, CancelFlag, Core};
-use cairn_sql_types::SqlError;
+use cairn_sql_types::{SqlError, SqlState};
 use cairn_sql_wire::{
     Admission, Auth, CatalogLink, ClientAddress, ConnectionError, ListenerContext, Login, LoginServices, Stream,
     reject_over_limit, reject_with_error, serve_accepted, serve_lending,
@@ -213,6 +213,17 @@ impl Endpoint {
             match served {
                 Ok(()) => {}
                 Err(ConnectionError::Io(error)) => tracing::debug!(%error, "connection lost"),
+                // A coordinator reports what matters of its remote sessions. It connects in order to learn whether a
+                // database exists.
+                Err(ConnectionError::Fatal(error))
+                    if endpoint.access.is_none()
+                        && matches!(error.state(), SqlState::ADMIN_SHUTDOWN | SqlState::INVALID_CATALOG_NAME) =>
+                {
+                    tracing::debug!(%error, "remote session ended");
+                }
+                Err(ConnectionError::Fatal(error)) if error.state() == SqlState::ADMIN_SHUTDOWN => {
+                    tracing::info!(%error, "connection ended");
+                }
                 Err(error) => tracing::warn!(%error, "connection ended"),
             }
         }

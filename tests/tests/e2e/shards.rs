@@ -374,3 +374,14 @@ fn a_coordinator_follows_schema_privileges() {
     assert_eq!(admin.ok("select n from closed.account").value(), "-1");
     assert_eq!(admin.ok("select n from public.account where id = 1").value(), "5");
 }
+
+#[test]
+fn ordinary_work_and_a_clean_shutdown_log_no_warning() {
+    let mut server = Server::start(&["instance.cores=3", "instance.shard_per_core=on"]);
+    server.connect().ok("create database other");
+    let mut client = Client::connect_to(server.port(), "other").expect("a connection");
+    client.ok("create table t (id int primary key) distributed by (id); insert into t select generate_series(1, 30)");
+    assert!(server.terminate().success());
+    let log = server.stderr();
+    assert!(log.lines().all(|line| !line.contains("WARN") || line.contains("unoptimized")), "{log}");
+}
