@@ -226,7 +226,7 @@ MINUTES ?= 60
 # POSTGRES_BIN names the programs of another PostgreSQL.
 subscriptions: ROUNDS = 200
 subscriptions: server
-	CAIRN_ROUNDS=$(ROUNDS) $(E2E) --nocapture subscriptions:: moving:: live_copy::
+	CAIRN_ROUNDS=$(ROUNDS) CAIRN_SCHEMAS=300 $(E2E) --nocapture subscriptions:: moving:: live_copy:: generated_schemas::
 
 .PHONY: subscription-rates
 subscription-rates: build

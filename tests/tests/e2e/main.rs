@@ -69,6 +69,7 @@ mod fixture_parts;
 mod fixture_release;
 mod full_disk;
 mod full_memory;
+mod generated_schemas;
 mod histories;
 mod http;
 mod ignored_tests;
