@@ -79,6 +79,8 @@ impl Tiers {
         self.remote[nth].leader();
         let mut client =
             Client::connect(self.direct_ports[nth]).unwrap_or_else(|error| panic!("cannot connect: {error}"));
+        // An earlier release does not need this setting, and may refuse it.
+        drop(client.query("set cairn.shard_access = on"));
         let mut undecided = || client.ok("select gid from pg_prepared_xacts where gid like 'cairn:%'").rows;
         let (awaited, since) = (undecided(), Instant::now());
         while undecided().iter().any(|name| awaited.contains(name)) && since.elapsed() < COMMIT_NOTIFICATION_TIMEOUT {

@@ -55,11 +55,6 @@ impl AcceptedSessions {
         (!lacks_feature).then(|| (endpoint, access::admission(&policies)))
     }
 
-    /// Returns whether a tier stores no rows, or `None` until this instance has a catalog.
-    pub(crate) fn is_compute_tier(&self, tier: &str) -> Option<bool> {
-        self.endpoint.borrow().as_ref().map(|endpoint| endpoint.core().is_compute_tier(tier))
-    }
-
     /// Ends this instance's term as the catalog leader.
     pub(crate) fn close_directory(&self) {
         self.directory.take().iter().for_each(|directory| directory.close());

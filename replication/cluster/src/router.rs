@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use cairn_config::Config;
 use cairn_sql_session::AccessPolicy;
+use cairn_sql_session::settings::Settings;
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_sql_wire::{ClientAddress, Stream, reject_with_error};
 use tokio::time::Instant;
@@ -135,11 +136,12 @@ impl Router {
         });
     }
 
-    /// Serves a read-only client from this instance's own data. A compute instance has none, and a shard of the default
-    /// tier has only a part of each table. They serve the client as on their ordinary port.
+    /// Serves a read-only client from this instance's own data. A shard has only a part of each table, so it serves the
+    /// client as on its ordinary port, unless it was started for inspection.
     pub(crate) fn serve_read_only(replica: &Rc<Replica>, stream: Stream) {
-        let is_default = !replica.router.is_tier || replica.config.tier == cairn_config::DEFAULT_SHARDS;
-        if replica.router.is_placed && is_default {
+        let allows_shard_access =
+            |settings: Settings| settings.get("cairn.shard_access").is_ok_and(|value| value == "on");
+        if replica.router.is_placed && !Settings::new(&replica.config.settings).is_ok_and(allows_shard_access) {
             let address = ClientAddress::of(&stream);
             return replica.router.serve(stream, address, false);
         }
@@ -151,16 +153,7 @@ impl Router {
                 if let Some(endpoint) = replica.read_endpoint.endpoint(&replica).or_else(|| replica.router.endpoint())
                     && replica.router.access.knows_rule(endpoint.core())
                 {
-                    let router = &replica.router;
-                    let is_empty = router.is_placed && endpoint.core().owning_cluster_ids().is_empty();
-                    match if is_empty { router.accepted.is_compute_tier(&replica.config.tier) } else { Some(false) } {
-                        Some(false) => return endpoint.serve(stream),
-                        Some(true) => {
-                            let address = ClientAddress::of(&stream);
-                            return router.serve(stream, address, false);
-                        }
-                        None => {}
-                    }
+                    return endpoint.serve(stream);
                 }
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
@@ -237,8 +230,8 @@ impl Router {
         let (message, hint) = match is_for_coordinator {
             true => (
                 "cannot reach the primary replica set of the database that this tier belongs to",
-                "Start the primary replica set and check that it can reach this instance. The local data is readable \
-                 at instance.pg.read_listen.",
+                "Start the primary replica set and check that it can reach this instance. With \
+                 settings.cairn.shard_access=on, the local data is readable at instance.pg.read_listen.",
             ),
             false => (
                 "no leader elected: a majority of voters must be running and connected",

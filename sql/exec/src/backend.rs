@@ -156,7 +156,14 @@ impl Backend {
             cancel: CancelFlag::default(),
         };
         let found = core.databases.borrow().get(&database).cloned().ok_or_else(|| dropped("database"))?;
-        Self::open_as(core.clone(), info, role, found, core.database_name(database))
+        let mut backend = Self::open_as(core.clone(), info, role, found, core.database_name(database))?;
+        // A shard's own maintenance, such as the deletion of expired rows, works on its part of each table.
+        backend.settings.set_default_from(
+            crate::transaction::shard_access::SHARD_ACCESS_SETTING,
+            "on",
+            Source::Client,
+        )?;
+        Ok(backend)
     }
 
     pub(crate) fn open_as(

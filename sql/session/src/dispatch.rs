@@ -169,6 +169,7 @@ async fn run_data_statement(
             }
             let prepared = revalidate::rebind_if_stale(backend, prepared).await?;
             cairn_sql_exec::lease::fence::check(backend, &prepared)?;
+            cairn_sql_exec::transaction::shard_access::check_statement(backend, &prepared)?;
             prepared
         }
         false if matches!(prepared.statement(), Some(Statement::Ddl(_))) => {

@@ -58,6 +58,7 @@ mod distribution_hash;
 mod drivers;
 mod dumps;
 mod engine_trace;
+mod entry_points;
 mod expiring_rows;
 mod faults;
 mod feature_matrix;

@@ -82,6 +82,7 @@ fn point_read_plan(backend: &Backend, prepared: &Prepared, params: &[Datum]) -> 
         && !in_doubt::has_in_doubt_transactions(backend)
         && backend.core.last_decision.get() <= backend.core.waits.durable_index()
         && crate::lease::fence::check(backend, prepared).is_ok()
+        && crate::transaction::shard_access::check_statement(backend, prepared).is_ok()
         && backend.settings.decoded().executor == Executor::Auto
         && (!backend.core.is_reader() || reader::check_runs_on_reader(backend, prepared).is_ok());
     match is_cheap && is_simple && is_local && prepared.catalog_version == backend.catalog_version() {

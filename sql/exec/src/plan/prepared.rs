@@ -72,6 +72,8 @@ pub struct Prepared {
     pub(crate) routine_calls: OnceCell<crate::execute::remote_routines::RoutineCalls>,
     /// See [`Self::foreign_key_tables`].
     foreign_key_tables: OnceCell<Vec<(Oid, TableLockMode)>>,
+    /// See [`Self::shard_table`].
+    shard_table: OnceCell<Option<Oid>>,
     /// Its entry in `pg_stat_statements`.
     pub(crate) statistics_entry: CachedEntry,
     /// Whether it has constant expressions to fold.
@@ -130,6 +132,7 @@ impl Prepared {
             calls_triggers: OnceCell::new(),
             routine_calls: OnceCell::new(),
             foreign_key_tables: OnceCell::new(),
+            shard_table: OnceCell::new(),
             statistics_entry: RefCell::default(),
             has_constants: OnceCell::new(),
             runs_on_reader: OnceCell::new(),
@@ -261,6 +264,16 @@ impl Prepared {
             (true, _) => (used.table, TableLockMode::RowExclusive),
             (false, true) => (used.table, TableLockMode::RowShare),
             (false, false) => (used.table, TableLockMode::AccessShare),
+        })
+    }
+
+    /// Returns one of its tables that this replica set stores for a coordinator.
+    #[inline]
+    pub(crate) fn shard_table(&self, catalog: impl FnOnce() -> Arc<Catalog>) -> Option<Oid> {
+        *self.shard_table.get_or_init(|| {
+            let catalog = catalog();
+            let mut tables = self.tables().iter().map(|used| used.table);
+            tables.find(|table| crate::transaction::shard_access::is_shard_table(&catalog, *table))
         })
     }
 

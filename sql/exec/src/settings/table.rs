@@ -182,6 +182,12 @@ static DEFINITIONS: &[Definition] = &[
         Kind::Bool,
         "Loads saved rows as they are, without validating or computing them again.",
     ))),
+    hidden(superuser_only(setting(
+        "cairn.shard_access",
+        "off",
+        Kind::Bool,
+        "Lets the session use the tables that this replica set stores as a shard.",
+    ))),
     superuser_only(setting(
         "cairn.role_connection_limit",
         "0",

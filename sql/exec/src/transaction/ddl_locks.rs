@@ -19,6 +19,7 @@ use crate::failure::{catalog_error, serialization_failure, txn_error};
 use crate::layers::BoxFuture;
 use crate::lease::grantor::{self, ClosedTable};
 use crate::transaction::locks::{table_tag, wait_for_lock};
+use crate::transaction::shard_access;
 
 /// The distributed tables that a statement has closed on all coordinators, in order to lock them in a strong mode.
 #[derive(Default)]
@@ -34,6 +35,9 @@ impl ClosedTables {
     ) -> Result<bool, SqlError> {
         let (before, objects) = (self.0.len(), backend.database.catalog_spaces.objects);
         for &(table, mode) in locks {
+            if mode.is_strong() {
+                shard_access::check_table(backend, table)?;
+            }
             let held = backend.with_txn(|shard, txn| table_tag(objects, table).held_mode(shard, txn.id()));
             if !(self.0.contains_key(&table) || held.is_some_and(|held| held.covers(mode))) {
                 self.0.extend(grantor::close_table(backend, table, mode, deadline).await?.map(|own| (table, own)));

@@ -29,6 +29,7 @@ use crate::plan::prepared::Prepared;
 use crate::plan::{prepare, revalidate};
 use crate::time_travel;
 use crate::transaction::old_snapshot::OldSnapshot;
+use crate::transaction::shard_access;
 use crate::transaction::{in_doubt, on_reader, table_locks};
 
 /// The order in which online table moves lock tables. An order opposite to the application's would deadlock on every
@@ -145,6 +146,7 @@ pub fn enable_nested_calls(offloaded: &OffloadedCalls, prepared: &Prepared) {
 /// Requests the shared locks of a statement's tables. Returns the ticket of the first request that must wait, or `None`
 /// if all are granted.
 pub fn try_lock_statement_tables(backend: &mut Backend, prepared: &Prepared) -> Result<Option<Ticket>, SqlError> {
+    shard_access::check_statement(backend, prepared)?;
     if backend.is_in_past() {
         return time_travel::check_past_statement(backend, prepared).map(|()| None);
     }
@@ -292,6 +294,9 @@ pub async fn lock_table(
     }
     if backend.core.is_coordinator() {
         return Ok(table_locks::list(backend, std::iter::once((table, mode)))?);
+    }
+    if mode.is_strong() {
+        shard_access::check_table(backend, table)?;
     }
     loop {
         let closed = grantor::close_table(backend, table, mode, deadline).await?;

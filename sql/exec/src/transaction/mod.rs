@@ -22,6 +22,8 @@ pub mod on_reader;
 #[doc(hidden)]
 pub mod partition_locks;
 pub mod savepoint;
+#[doc(hidden)]
+pub mod shard_access;
 pub mod snapshot;
 pub mod state;
 #[doc(hidden)]

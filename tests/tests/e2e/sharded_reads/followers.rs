@@ -12,6 +12,7 @@ fn add(cluster: &mut Cluster, (key, value): (&str, &str), has_port: bool) -> u16
     instance.set_parameter("cluster.election_timeout_ms", "10000");
     if has_port {
         instance.set_parameter("instance.pg.read_listen", &format!("127.0.0.1:{port}"));
+        instance.set_parameter("settings.cairn.shard_access", "on");
     }
     cluster.admit(instance);
     port
