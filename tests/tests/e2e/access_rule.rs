@@ -178,7 +178,10 @@ fn instances_of_tiers_enforce_the_rule_and_add_to_it() {
 
     // The tier remembers the rule while the primary replica set is down.
     cluster.instances.iter_mut().for_each(Server::kill);
-    cluster.instances[1..].iter_mut().for_each(|instance| instance.restart().expect("it starts"));
+    for instance in &mut cluster.instances[1..] {
+        instance.set_parameter("settings.cairn.shard_access", "on");
+        instance.restart().expect("it starts");
+    }
     assert_password(&read_ports, "secret");
 }
 
