@@ -29,6 +29,7 @@ pub(crate) fn start(config: &Config, clients: &Clients) -> Result<ProtocolTask, 
     tracing::info!(%address, tls = tls.is_some(), "listening for CQL clients");
     let server = Server::new(options(config, clients, address)?, clients.connector());
     let (background, slots) = (server.clone().run(), Arc::new(Semaphore::new(config.pg_connections_max)));
+    let handshake_timeout = HANDSHAKE_TIMEOUT.min(config.pg_authentication_timeout);
     let accept = accept_tcp(listener, move |stream: TcpStream| {
         let Ok(slot) = slots.clone().try_acquire_owned() else { return };
         let (server, tls) = (server.clone(), tls.clone());
@@ -37,7 +38,7 @@ pub(crate) fn start(config: &Config, clients: &Clients) -> Result<ProtocolTask, 
             let is_private = tls.is_some() || client.ip().to_canonical().is_loopback();
             let address = ClientAddress { client: Some(client), server: Some(stream.local_addr()?), is_private };
             let stream: Box<dyn ByteStream> = match tls {
-                Some(tls) => Box::new(tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await??),
+                Some(tls) => Box::new(tokio::time::timeout(handshake_timeout, tls.accept(stream)).await??),
                 None => Box::new(stream),
             };
             server.serve(stream, address).await;
@@ -60,6 +61,7 @@ fn options(config: &Config, clients: &Clients, bound: SocketAddr) -> Result<Opti
         database: config.cql_database().to_owned(),
         superuser: config.pg_user.clone(),
         requires_password: config.pg_auth != AuthMethod::Trust,
+        authentication_timeout: config.pg_authentication_timeout,
         is_member: member.is_some(),
         cluster: member.map_or(&config.cluster_name, |name| &name.cluster).clone(),
         instance: member.map_or(&config.instance_name, |name| &name.instance).clone(),

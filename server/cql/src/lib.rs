@@ -17,10 +17,11 @@
 //!
 //! ## Modules, in reading order
 //!
-//! `schema` (definitions and their cache), `storage` (rows and cell expiry), `expr`, `restrictions`, `select`, `write`,
-//! `plan`, `commands`, `system` (the tables that drivers read), `connection`, `cluster`, `purge`, `server`. Everything
-//! runs on the primary core.
+//! `schema` (definitions and their cache), `storage` (rows and cell expiry), `expr`, `budget`, `restrictions`, `select`,
+//! `write`, `plan`, `commands`, `system` (the tables that drivers read), `connection`, `cluster`, `purge`, `server`.
+//! Everything but long expressions runs on the primary core.
 
+mod budget;
 mod cluster;
 mod commands;
 mod connection;

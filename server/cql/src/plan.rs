@@ -3,6 +3,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
+use std::sync::Arc;
 
 use cairn_cql_protocol::ast::{Command, Statement};
 use cairn_cql_protocol::parser::parse;
@@ -11,7 +12,7 @@ use cairn_cql_protocol::response::{Metadata, Response};
 use cairn_cql_protocol::value;
 use rustc_hash::FxHashMap;
 
-use crate::expr::{Binder, Markers, check_size, footprint};
+use crate::expr::{Binder, Inputs, Term, check_size, footprint};
 use crate::schema::{Namespace, Schema};
 use crate::select::Select;
 use crate::write::Write;
@@ -25,6 +26,8 @@ const ENTRY_BYTES: usize = 256;
 pub(crate) struct Plan {
     pub(crate) action: Action,
     markers: Metadata,
+    /// See [`Inputs::computed`].
+    pub(crate) computed: Arc<[Term]>,
     partition_markers: Vec<usize>,
     schema_version: u128,
 }
@@ -42,16 +45,17 @@ pub(crate) enum Action {
 impl Plan {
     pub(crate) fn new(text: &str, names: Namespace<'_>) -> Result<Self> {
         let parsed = parse(text)?;
-        let mut markers: Markers = parsed.markers.into_iter().map(|name| (name, Type::Blob)).collect();
+        let markers = parsed.markers.into_iter().map(|name| (name, Type::Blob)).collect();
+        let mut inputs = Inputs { markers, computed: Vec::new() };
         let action = match parsed.statement {
             Statement::Select(select) => {
                 let (keyspace, table) = (names.keyspace_of(&select.table)?, names.table(&select.table)?);
-                Action::Select(Select::bind(&mut Binder::new(keyspace, table, &mut markers), table, &select)?.into())
+                Action::Select(Select::bind(&mut Binder::new(keyspace, table, &mut inputs), table, &select)?.into())
             }
             Statement::Write { writes, is_batch } => {
                 let bound = writes.iter().map(|write| {
                     let (keyspace, table) = (names.keyspace_of(&write.table)?, names.table(&write.table)?);
-                    Write::bind(&mut Binder::new(keyspace, table, &mut markers), table, write)
+                    Write::bind(&mut Binder::new(keyspace, table, &mut inputs), table, write)
                 });
                 Action::Write { writes: bound.collect::<Result<_>>()?, is_batch }
             }
@@ -62,11 +66,17 @@ impl Plan {
             Action::Write { writes, .. } => writes.first().map(|write| (&write.table, &write.restrictions)),
             Action::Command(..) => None,
         };
-        let columns = markers.into_iter().map(|(name, ty)| (name.unwrap_or_default(), ty)).collect();
+        let columns = inputs.markers.into_iter().map(|(name, ty)| (name.unwrap_or_default(), ty)).collect();
         let described =
             target.map(|(table, restrictions)| (table.metadata(columns), restrictions.partition_markers(table)));
         let (markers, partition_markers) = described.unwrap_or_default();
-        Ok(Self { action, markers, partition_markers, schema_version: names.schema.version })
+        Ok(Self {
+            action,
+            markers,
+            computed: inputs.computed.into(),
+            partition_markers,
+            schema_version: names.schema.version,
+        })
     }
 
     fn result(&self) -> Option<&Metadata> {

@@ -9,6 +9,7 @@ use cairn_sql_access::{ClientAddress, Connector, Login, Session};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Mutex, broadcast};
 
+use crate::budget::RoleUsage;
 use crate::cluster::Monitor;
 use crate::plan::PreparedCache;
 use crate::purge::Purger;
@@ -39,6 +40,8 @@ pub struct Options {
     pub superuser: String,
     /// Whether this instance asks every client to log in.
     pub requires_password: bool,
+    /// The time that a client has to log in.
+    pub authentication_timeout: Duration,
     /// Whether the instance belongs to a cluster.
     pub is_member: bool,
     /// The name of the cluster.
@@ -55,6 +58,7 @@ pub struct Server {
     pub(crate) schema: SchemaCache,
     pub(crate) prepared: PreparedCache,
     pub(crate) ring: Ring,
+    pub(crate) usage: RoleUsage,
     pub(crate) events: broadcast::Sender<Event>,
     connector: Connector,
     admin: Mutex<Option<Session>>,
@@ -67,6 +71,7 @@ impl Server {
         Rc::new(Self {
             options,
             ring: Ring::default(),
+            usage: RoleUsage::default(),
             schema,
             prepared,
             events: broadcast::Sender::new(UNSENT_EVENTS_MAX),

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use cairn_tests::server::free_port;
-use cairn_tests::{Cluster, Server, eventually, number, seed, tools};
+use cairn_tests::{Client, Cluster, Server, eventually, number, seed, tools};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -17,6 +17,8 @@ const STARTUP: u8 = 0x01;
 const QUERY: u8 = 0x07;
 const EXECUTE: u8 = 0x0A;
 const PROTOCOL_ERROR: i32 = 0x000A;
+const OVERLOADED: i32 = 0x1001;
+const READ_TIMEOUT: i32 = 0x1200;
 const SYNTAX_ERROR: i32 = 0x2000;
 const INVALID: i32 = 0x2200;
 const UNPREPARED: i32 = 0x2500;
@@ -238,8 +240,17 @@ impl RawClient {
         self.receive().unwrap().1
     }
 
+    fn ask(&mut self, text: &str) {
+        self.0.write_all(&frame(0, QUERY, &query(text, &[0]))).unwrap();
+    }
+
+    fn error_code(&mut self, text: &str) -> Option<i32> {
+        self.ask(text);
+        self.receive().unwrap().1
+    }
+
     fn ok(&mut self, text: &str) {
-        assert_eq!(self.exchange(&frame(0, QUERY, &query(text, &[0]))), None, "{text}");
+        assert_eq!(self.error_code(text), None, "{text}");
     }
 }
 
@@ -298,6 +309,71 @@ fn a_blocked_write_delays_only_later_writes_to_its_partition() {
     assert_eq!(client.receive().unwrap(), (2, None));
     sql.ok("rollback");
     assert_eq!([client.receive().unwrap(), client.receive().unwrap()], [(0, None), (1, None)]);
+}
+
+#[test]
+fn clients_that_do_not_log_in_are_disconnected() {
+    let (_server, address) = start(Server::prepare(&["instance.pg.authentication_timeout=3"]));
+    let (mut member, mut silent) = (RawClient::log_in(address), RawClient::open(address));
+    silent.0.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+    assert_eq!(silent.receive().unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
+    member.ok(KEYSPACE);
+}
+
+#[test]
+fn ddl_waits_only_for_its_own_table() {
+    let (server, address) = start(Server::prepare(&[]));
+    let ([mut first, mut second, mut third], mut sql) = ([address; 3].map(RawClient::log_in), server.connect());
+    sql.ok("create user ann");
+    let mut ann = Client::connect_as(server.port(), "ann", "postgres").unwrap();
+    for function in ["pg_advisory_lock", "pg_try_advisory_xact_lock_shared"] {
+        assert_eq!(ann.err(&format!("select {function}(hashtext('cql'), 1)")), "42501");
+    }
+    first.ok(KEYSPACE);
+    first.ok("CREATE TABLE k.t (p int PRIMARY KEY)");
+    sql.ok("begin; lock k.t");
+    first.ask("ALTER TABLE k.t ADD a int");
+    second.ask("ALTER TABLE k.t ADD b int");
+    let (mut observer, waiting) = (server.connect(), "select count(*) >= 2 from pg_locks where not granted");
+    eventually(60, "both statements wait", || observer.ok(waiting).value() == "t");
+    third.ok("CREATE TABLE k.u (p int PRIMARY KEY)");
+    sql.ok("commit");
+    assert_eq!([first.receive().unwrap().1, second.receive().unwrap().1], [None; 2]);
+    third.ok("INSERT INTO k.t (p, a, b) VALUES (1, 2, 3)");
+    for number in 0..5 {
+        let text = format!("CREATE TABLE IF NOT EXISTS k.t{number} (p int PRIMARY KEY)");
+        first.ask(&text);
+        second.ok(&text);
+        assert_eq!(first.receive().unwrap().1, None);
+    }
+}
+
+#[test]
+fn expressions_obey_the_timeout_and_the_quota() {
+    let (server, address) = start(Server::prepare(&[]));
+    let (mut client, mut sql) = (RawClient::log_in(address), server.connect());
+    client.ok(KEYSPACE);
+    client.ok("CREATE TABLE k.t (p int PRIMARY KEY, v text)");
+    sql.ok("insert into k.t (p, v) values (1, repeat('\"', 1000000))");
+    let nested = |depth: usize, operand: &str| format!("{}{operand}{}", "toJson(".repeat(depth), ")".repeat(depth));
+    client.ok(&format!("SELECT {} FROM k.t", nested(2, "v")));
+    sql.ok("alter role postgres set cairn.role_memory_limit = '16MB'");
+    let mut limited = RawClient::log_in(address);
+    for text in [
+        format!("SELECT {} FROM k.t", nested(30, "v")),
+        format!("SELECT JSON {} FROM k.t", ["v"; 40].join(", ")),
+        format!("SELECT {} FROM k.t", ["v"; 40].join(", ")),
+        format!("SELECT count({}) FROM k.t", nested(29, "v")),
+        format!("SELECT p FROM k.t WHERE v = {} ALLOW FILTERING", nested(30, "'a'")),
+        format!("UPDATE k.t SET v = {} WHERE p = 2", nested(30, "'a'")),
+    ] {
+        assert_eq!(limited.error_code(&text), Some(OVERLOADED), "{text}");
+    }
+    sql.ok("alter role postgres reset all; alter role postgres set statement_timeout = 500");
+    let slow = format!("SELECT count({}) FROM k.t", nested(6, "v"));
+    sql.ok("insert into k.t (p, v) select g, v from k.t, generate_series(2, 50) g");
+    assert_eq!(RawClient::log_in(address).error_code(&slow), Some(READ_TIMEOUT));
+    crate::containment::wait_for_workers(&server, &slow);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! CQL's data types.
 
 use std::fmt;
-use std::rc::Rc;
+use std::sync::Arc;
 
 use crate::ast::{Name, TypeName};
 use crate::error::Result;
@@ -34,11 +34,11 @@ pub enum Type {
     TinyInt,
     Uuid,
     VarInt,
-    List(Rc<Type>),
-    Set(Rc<Type>),
-    Map(Rc<Type>, Rc<Type>),
-    Tuple(Rc<[Type]>),
-    User(Rc<UserType>),
+    List(Arc<Type>),
+    Set(Arc<Type>),
+    Map(Arc<Type>, Arc<Type>),
+    Tuple(Arc<[Type]>),
+    User(Arc<UserType>),
 }
 
 #[derive(Clone, PartialEq, Debug)]

@@ -2,17 +2,17 @@
 
 use cairn_cql_protocol::ast::{Alteration, Ddl, Name, Options};
 use cairn_cql_protocol::response::{Response, SchemaChange};
-use cairn_sql_access::{Session, quote_identifier};
+use cairn_sql_access::{Mode, Retry, Session, SqlError, SqlState, quote_identifier};
 
 use super::{run_script, tables};
 use crate::schema::definition::{TYPE_SUFFIX, TypeDefinition, to_comment};
-use crate::schema::{Keyspace, Namespace, Origin, Table, cache, options};
+use crate::schema::{Keyspace, Namespace, Origin, Schema, Table, cache, options};
 use crate::sql::{comma_list, literal, qualified};
 use crate::{Error, Result, Server, Type, invalid};
 
-/// DDL rewrites a whole stored definition, so this lock lets only one statement run at a time.
+/// DDL rewrites a whole stored definition, so it commits only if its keyspace is still as it was. This lock joins that
+/// test to the commit. Only superusers can take it, and it is never held while a client's statement waits for a table.
 const LOCK: &str = "SELECT pg_catalog.pg_advisory_lock(pg_catalog.hashtext('cql'), 1)";
-const UNLOCK: &str = "SELECT pg_catalog.pg_advisory_unlock_all()";
 const NAME_BYTES_MAX: usize = 48;
 
 /// The SQL of a DDL statement.
@@ -32,38 +32,46 @@ pub(crate) async fn run(
     is_conditional: bool,
     current: &str,
 ) -> Result<Response> {
-    session.script(LOCK).await?;
-    let outcome = async {
+    let (mut is_upgrading, mut retry) = (false, Retry::default());
+    loop {
         let schema = cache::refresh(server, true).await?;
-        let (names, mut script) = (Namespace { schema: &schema, current }, Script::default());
+        let names = Namespace { schema: &schema, current };
         if is_conditional && is_done(ddl, names)? {
-            return Ok(None);
+            return Ok(Response::void());
         }
-        let mut response = Response::schema_change(&script.translate(session, ddl, names).await?);
-        match run_script(session, &script.statements).await {
+        let mut script =
+            Script { uses_default_hash: is_upgrading, omits_token_index: is_upgrading, ..Script::default() };
+        let change = script.translate(session, ddl, names).await?;
+        session.begin(Mode::ReadWrite);
+        let outcome = script.commit_if_current(server, session, &schema, &change.keyspace).await;
+        session.rollback().await?;
+        match outcome {
+            Ok(()) => {
+                cache::announce_change(server).await?;
+                return Ok(script.response(&change));
+            }
             // During a rolling upgrade, the leader refuses `distribution_hash` and the token index, or lacks them.
             Err(error)
-                if matches!(ddl, Ddl::CreateTable(..)) && matches!(error.state(), "55000" | "22023" | "42883") =>
+                if !is_upgrading
+                    && matches!(ddl, Ddl::CreateTable(..))
+                    && matches!(error.state(), "55000" | "22023" | "42883") =>
             {
-                script = Script { uses_default_hash: true, omits_token_index: true, ..Script::default() };
-                script.translate(session, ddl, names).await?;
-                run_script(session, &script.statements).await?;
+                is_upgrading = true;
             }
-            done => done?,
+            Err(Error::Sql(error)) if retry.after(&error).await => {}
+            Err(error) => return Err(error),
         }
-        if !script.ineffective_options.is_empty() {
-            response.warn(&format!(
-                "These options are stored but have no effect: {}",
-                script.ineffective_options.join(", ")
-            ));
-        }
-        Ok(Some(response))
-    };
-    let outcome: Result<Option<Response>> = outcome.await;
-    let unlocked = session.script(UNLOCK).await;
-    let Some(response) = outcome? else { return Ok(Response::void()) };
-    cache::announce_change(server).await?;
-    Ok(unlocked.map(|()| response)?)
+    }
+}
+
+/// Fails with 40001 if a keyspace differs from its state in `basis`.
+async fn check_unchanged(server: &Server, basis: &Schema, keyspace: &str) -> Result<()> {
+    let schema = cache::refresh(server, true).await?;
+    if schema.version != basis.version && schema.changes_since(basis).iter().any(|own| own.keyspace == keyspace) {
+        let message = format!("keyspace {keyspace} was changed concurrently");
+        return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message).into());
+    }
+    Ok(())
 }
 
 pub(crate) async fn truncate(session: &mut Session, table: &Table) -> Result<Response> {
@@ -112,6 +120,35 @@ fn domain(keyspace: &Keyspace, ty: &str) -> String {
 impl Script {
     pub(super) fn add(&mut self, statement: String) {
         self.statements.push(statement);
+    }
+
+    /// Runs the statements in the open transaction, and commits it unless `basis` is outdated for their keyspace.
+    async fn commit_if_current(
+        &self,
+        server: &Server,
+        session: &mut Session,
+        basis: &Schema,
+        keyspace: &str,
+    ) -> Result<()> {
+        if let Err(error) = session.script(&self.statements.join(";\n")).await {
+            session.rollback().await?;
+            // A concurrent change may have caused the error, which `IF EXISTS` or `IF NOT EXISTS` must then avoid.
+            return check_unchanged(server, basis, keyspace).await.and(Err(error.into()));
+        }
+        // Dropping this session releases the lock.
+        let mut holder = server.log_in_as(&server.options.superuser).await?;
+        holder.script(LOCK).await?;
+        check_unchanged(server, basis, keyspace).await?;
+        Ok(session.commit().await?)
+    }
+
+    fn response(&self, change: &SchemaChange) -> Response {
+        let mut response = Response::schema_change(change);
+        if !self.ineffective_options.is_empty() {
+            let options = self.ineffective_options.join(", ");
+            response.warn(&format!("These options are stored but have no effect: {options}"));
+        }
+        response
     }
 
     async fn translate(&mut self, session: &mut Session, ddl: &Ddl, names: Namespace<'_>) -> Result<SchemaChange> {

@@ -6,11 +6,13 @@ use cairn_cql_protocol::ast::Command;
 use cairn_cql_protocol::request::{Call, Request, Source};
 use cairn_cql_protocol::response::Response;
 use cairn_sql_access::Session;
+use cairn_sql_types::memory_quota::MemoryCharge;
 
 use super::write_order::Turn;
 use super::{Client, Frame};
+use crate::budget::Budget;
 use crate::commands::{ddl, describe, roles};
-use crate::expr::Scope;
+use crate::expr::{Scope, evaluate_all, footprint};
 use crate::plan::{Action, Plan};
 use crate::schema::{Namespace, Origin, Schema, cache};
 use crate::write::WriteSet;
@@ -22,6 +24,7 @@ type BoundCall = (Rc<Plan>, Vec<Value>);
 pub(super) struct Execution<'a> {
     pub(super) client: &'a Client,
     pub(super) turn: Turn<'a>,
+    pub(super) budget: Budget<'a>,
     /// Whether the request may have changed anything.
     pub(super) is_write: bool,
 }
@@ -34,7 +37,7 @@ impl Execution<'_> {
             Some(schema) => schema,
             None => Box::pin(cache::refresh(server, reloads_schema || version.is_some())).await?,
         };
-        let mut bytes = 0;
+        let (mut bytes, mut charge) = (0, MemoryCharge::default());
         let (call, paging) = match request {
             Request::Prepare(text) => {
                 return server
@@ -42,12 +45,17 @@ impl Execution<'_> {
                     .prepare(text, Namespace { schema: &schema, current: &client.keyspace.borrow() });
             }
             Request::Batch(calls) => {
-                let calls =
-                    calls.iter().map(|call| self.bind(call, &schema, &mut bytes)).collect::<Result<Vec<_>>>()?;
-                return self.write(session, &calls, true).await;
+                let mut bound = Vec::with_capacity(calls.len());
+                for call in &calls {
+                    bound.push(self.bind(call, &schema, &mut bytes).await?);
+                    self.budget.hold(&mut charge, bytes)?;
+                    self.budget.pause().await?;
+                }
+                return self.write(session, &bound, true).await;
             }
-            Request::Execute(call, paging) => (self.bind(&call, &schema, &mut bytes)?, paging),
+            Request::Execute(call, paging) => (self.bind(&call, &schema, &mut bytes).await?, paging),
         };
+        self.budget.hold(&mut charge, bytes)?;
         match &call.0.action {
             Action::Write { is_batch, .. } => self.write(session, std::slice::from_ref(&call), *is_batch).await,
             Action::Select(select) => {
@@ -55,10 +63,10 @@ impl Execution<'_> {
                 session.set_command("CQL SELECT");
                 let scope = Scope { arguments: &call.1, now: now_millis(), ..Scope::default() };
                 if select.table.origin != Origin::System {
-                    return Box::pin(select.execute(session, scope, paging)).await;
+                    return Box::pin(select.execute(session, scope, paging, &self.budget)).await;
                 }
                 let rows = Box::pin(system::rows(server, session, client.address, &schema, &select.table)).await?;
-                select.execute_on(rows, scope)
+                Box::pin(select.execute_on(rows, scope, &self.budget)).await
             }
             Action::Command(command, current) => {
                 Box::pin(self.command(session, command, Namespace { schema: &schema, current })).await
@@ -66,14 +74,21 @@ impl Execution<'_> {
         }
     }
 
-    fn bind(&self, call: &Call<'_>, schema: &Schema, bytes: &mut usize) -> Result<BoundCall> {
+    async fn bind(&self, call: &Call<'_>, schema: &Schema, bytes: &mut usize) -> Result<BoundCall> {
         let plan = match call.source {
             Source::Text(text) => {
                 Rc::new(Plan::new(text, Namespace { schema, current: &self.client.keyspace.borrow() })?)
             }
             Source::Prepared(id) => self.client.server.prepared.get(id, schema)?,
         };
-        plan.arguments(call, bytes).map(|arguments| (plan, arguments))
+        let mut arguments = plan.arguments(call, bytes)?;
+        if !plan.computed.is_empty() {
+            let scope = Scope { arguments: &arguments, ..Scope::default() };
+            let computed = self.budget.compute(&plan.computed, &scope, evaluate_all).await?;
+            *bytes += computed.iter().map(footprint).sum::<usize>();
+            arguments.extend(computed);
+        }
+        Ok((plan, arguments))
     }
 
     async fn write(&mut self, session: &mut Session, calls: &[BoundCall], is_batch: bool) -> Result<Response> {

@@ -13,10 +13,9 @@ mod outbox;
 mod worker;
 mod write_order;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::io;
 use std::rc::Rc;
-use std::time::Duration;
 
 use cairn_cql_protocol::frame::{BODY_BYTES_MAX, Compression};
 use cairn_cql_protocol::request::{Control, needs_session};
@@ -30,9 +29,9 @@ use outbox::Outbox;
 use worker::Queue;
 use write_order::WriteOrder;
 
+use crate::budget::Quota;
 use crate::{ByteStream, Error, Result, Server};
 
-const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
 const LOGIN_BODY_BYTES_MAX: usize = 64 << 10;
 const EVENT_STREAM: i16 = -1;
 
@@ -43,6 +42,7 @@ struct Client {
     user: String,
     /// Each further session logs in with it.
     password: Option<Vec<u8>>,
+    quota: Quota,
     keyspace: RefCell<String>,
     /// Whether the client has registered for each kind of event.
     events: RefCell<[bool; 3]>,
@@ -51,19 +51,44 @@ struct Client {
     outbox: Rc<Outbox>,
 }
 
-/// A role, its password and its first session.
-type Login = (String, Option<Vec<u8>>, Session);
+/// A role, with its first session.
+struct Login {
+    user: String,
+    password: Option<Vec<u8>>,
+    quota: Quota,
+    session: Session,
+}
+
+impl Login {
+    async fn open(server: &Server, address: ClientAddress, user: &str, password: Option<&[u8]>) -> Result<Self> {
+        let mut session = server.log_in(address, user, password).await?;
+        let quota = Quota::read(&mut session, user, &server.usage).await?;
+        Ok(Self { user: user.to_owned(), password: password.map(<[u8]>::to_vec), quota, session })
+    }
+}
 
 pub(crate) async fn serve(server: Rc<Server>, stream: Box<dyn ByteStream>, address: ClientAddress) -> io::Result<()> {
     let (reader, writer) = tokio::io::split(stream);
     let (outbox, sending) = Outbox::new(writer);
+    let (timeout, has_logged_in) = (server.options.authentication_timeout, Rc::new(Cell::new(false)));
+    let logged_in = has_logged_in.clone();
     let receiving = async move {
         let mut input = Input::new(reader, outbox.clone());
-        let login = tokio::time::timeout(LOGIN_TIMEOUT, log_in(&server, address, &mut input, &outbox)).await;
-        if let Ok(Some((user, password, session))) = login {
+        if let Some(Login { user, password, quota, session }) = log_in(&server, address, &mut input, &outbox).await {
+            logged_in.set(true);
             let (keyspace, events, queue, write_order) = Default::default();
-            let client =
-                Rc::new(Client { server, address, user, password, keyspace, events, queue, write_order, outbox });
+            let client = Rc::new(Client {
+                server,
+                address,
+                user,
+                password,
+                quota,
+                keyspace,
+                events,
+                queue,
+                write_order,
+                outbox,
+            });
             // As a task, these are not polled for each request.
             let (mut background, shared) = (JoinSet::new(), client.clone());
             background.spawn_local(async move {
@@ -83,7 +108,12 @@ pub(crate) async fn serve(server: Rc<Server>, stream: Box<dyn ByteStream>, addre
     // The outbox ends after its last reply, once everything else has been dropped.
     let mut tasks = JoinSet::new();
     tasks.spawn_local(receiving);
-    sending.await
+    // The timeout covers the replies too, which a client can leave unread.
+    let mut sending = std::pin::pin!(sending);
+    match tokio::time::timeout(timeout, &mut sending).await {
+        Err(_) if has_logged_in.get() => sending.await,
+        ended => ended?,
+    }
 }
 
 /// Answers requests until the client has logged in. Returns `None` if the connection ends first.
@@ -124,10 +154,10 @@ async fn log_in_without_password(server: &Server, address: ClientAddress) -> Res
     if server.options.requires_password {
         return Ok(None);
     }
-    match server.log_in(address, &server.options.superuser, None).await {
+    match Login::open(server, address, &server.options.superuser, None).await {
         // Another instance of the cluster requires passwords.
         Err(error) if error.state().starts_with("28") => Ok(None),
-        session => Ok(Some((server.options.superuser.clone(), None, session?))),
+        login => login.map(Some),
     }
 }
 
@@ -138,11 +168,11 @@ async fn authenticate(server: &Server, address: ClientAddress, token: &[u8]) -> 
         return Err(Error::BadCredentials("The token must contain a user name and a password".to_owned()));
     };
     let user = String::from_utf8_lossy(user).into_owned();
-    match server.log_in(address, &user, Some(password)).await {
+    match Login::open(server, address, &user, Some(password)).await {
         Err(error) if error.state().starts_with("28") => {
             Err(Error::BadCredentials(format!("Provided username {user} and/or password are incorrect")))
         }
-        session => Ok((user.clone(), Some(password.to_vec()), session?)),
+        login => login,
     }
 }
 

@@ -15,6 +15,7 @@ use super::execute::Execution;
 use super::outbox::Reply;
 use super::{Client, Frame, buffered_size};
 use crate::Result;
+use crate::budget::Budget;
 
 const WORKERS_MAX: usize = 8;
 /// How long requests must wait before another worker starts.
@@ -120,7 +121,8 @@ async fn drop_when_ended(slot: &mut Option<Session>) {
 }
 
 async fn answer(client: &Client, session: &mut Option<Session>, frame: &Frame) -> Reply {
-    let mut execution = Execution { client, turn: client.write_order.enter(), is_write: false };
+    let mut execution =
+        Execution { client, turn: client.write_order.enter(), budget: Budget::new(&client.quota), is_write: false };
     let outcome = attempt(&mut execution, session, frame).await;
     let mut response = outcome.unwrap_or_else(|error| error.to_response(execution.is_write));
     if frame.header.flags & FLAG_TRACING != 0 {

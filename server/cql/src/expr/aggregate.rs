@@ -1,7 +1,6 @@
 //! Aggregates. Unlike in SQL, `sum` and `avg` have the type of their operand and are zero without input.
 
 use super::numbers::{compute, convert};
-use super::{Scope, Term};
 use crate::{Result, Type, Value, invalid};
 
 enum Function {
@@ -15,7 +14,6 @@ enum Function {
 
 pub(crate) struct Aggregate {
     function: Function,
-    operand: Term,
     pub(super) ty: Type,
 }
 
@@ -26,21 +24,20 @@ pub(crate) struct Accumulator {
 }
 
 impl Aggregate {
-    pub(super) fn new(name: &str, operand: Term, ty: Type) -> Result<Self> {
+    pub(super) fn new(name: &str, ty: Type) -> Result<Self> {
         let wide = if ty == Type::Float { Type::Double } else { ty.clone() };
         let function = match name {
-            "count" => return Ok(Self { function: Function::Count, operand, ty: Type::BigInt }),
+            "count" => return Ok(Self { function: Function::Count, ty: Type::BigInt }),
             "min" => Function::Min,
             "max" => Function::Max,
             _ if !ty.is_number() => invalid!("Invalid call to function {name}: {ty} is not a numeric type"),
             "sum" => Function::Sum(wide),
             _ => Function::Average(if ty.integer_bytes().is_some() { Type::VarInt } else { wide }),
         };
-        Ok(Self { function, operand, ty })
+        Ok(Self { function, ty })
     }
 
-    pub(crate) fn add(&self, state: &mut Accumulator, scope: &Scope<'_>) -> Result<()> {
-        let input = self.operand.evaluate(scope)?;
+    pub(crate) fn add(&self, state: &mut Accumulator, input: Value) -> Result<()> {
         if input.is_present() {
             let current = std::mem::take(&mut state.value);
             state.count += 1;

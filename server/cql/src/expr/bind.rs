@@ -9,30 +9,37 @@ use crate::schema::{Keyspace, Table};
 use crate::sql::comma_list;
 use crate::{Error, Result, Type, Value, invalid};
 
-/// The name and type of each bind marker. Binding fills in the types, and the names of anonymous markers.
-pub(crate) type Markers = Vec<(Option<String>, Type)>;
+/// What a statement's arguments consist of.
+pub(crate) struct Inputs {
+    /// The name and type of each bind marker. Binding fills in the types, and the names of anonymous markers.
+    pub(crate) markers: Vec<(Option<String>, Type)>,
+    /// The expressions that read no column. A request evaluates them first, because that may need a worker thread.
+    pub(crate) computed: Vec<Term>,
+}
 
 pub(crate) struct Binder<'a> {
     pub(crate) keyspace: &'a Keyspace,
     pub(crate) table: &'a Table,
-    markers: &'a mut Markers,
+    inputs: &'a mut Inputs,
     /// The name of the anonymous markers in the current expression.
     receiver: String,
     allows_columns: bool,
-    /// `None` where aggregates are not allowed.
-    pub(crate) aggregates: Option<Vec<Aggregate>>,
+    is_in_value: bool,
+    /// `None` where aggregates are not allowed. Each has its operand.
+    pub(crate) aggregates: Option<Vec<(Aggregate, Term)>>,
     /// The columns that the expressions have used.
     pub(crate) used_columns: Vec<usize>,
 }
 
 impl<'a> Binder<'a> {
-    pub(crate) fn new(keyspace: &'a Keyspace, table: &'a Table, markers: &'a mut Markers) -> Self {
+    pub(crate) fn new(keyspace: &'a Keyspace, table: &'a Table, inputs: &'a mut Inputs) -> Self {
         Self {
             keyspace,
             table,
-            markers,
+            inputs,
             receiver: String::new(),
             allows_columns: false,
+            is_in_value: false,
             aggregates: None,
             used_columns: Vec::new(),
         }
@@ -41,7 +48,16 @@ impl<'a> Binder<'a> {
     /// Binds an expression that reads no column.
     pub(crate) fn value(&mut self, expr: &Expr, ty: &Type, receiver: &str) -> Result<Term> {
         (self.receiver, self.allows_columns) = (receiver.to_owned(), false);
-        self.assign(expr, ty)
+        let is_nested = std::mem::replace(&mut self.is_in_value, true);
+        let term = self.assign(expr, ty);
+        self.is_in_value = is_nested;
+        match term? {
+            term @ (Term::Call(..) | Term::Compose(..)) if !is_nested => {
+                self.inputs.computed.push(term);
+                Ok(Term::Computed(self.inputs.markers.len() + self.inputs.computed.len() - 1))
+            }
+            term => Ok(term),
+        }
     }
 
     /// Binds an expression over a row.
@@ -77,7 +93,7 @@ impl<'a> Binder<'a> {
             Expr::Null => (Term::NULL, expected.ok_or_else(unknown)?.clone()),
             Expr::Literal(kind, text) => self.literal(*kind, text, expected)?,
             Expr::Marker(at) => {
-                let (name, ty) = &mut self.markers[*at];
+                let (name, ty) = &mut self.inputs.markers[*at];
                 name.get_or_insert_with(|| self.receiver.clone());
                 ty.clone_from(expected.ok_or_else(unknown)?);
                 (Term::Marker(*at), ty.clone())

@@ -1,8 +1,7 @@
 //! The built-in functions.
 
-use std::rc::Rc;
-use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
 
 use cairn_cql_protocol::ast::Expr;
 use cairn_cql_protocol::token::token;
@@ -68,7 +67,7 @@ impl Binder<'_> {
             "tojson" => {
                 let (term, ty) = self.bind(operand, None)?;
                 let print = move |values: &[Value]| Ok(Value::from(json::print(&values[0], &ty, Dialect::Client)));
-                (Term::Call(Rc::new(print), vec![term]), Type::Text)
+                (Term::Call(Arc::new(print), vec![term]), Type::Text)
             }
             "fromjson" => {
                 let Some(ty) = expected else { invalid!("fromJson() cannot be used in the selection clause") };
@@ -116,9 +115,9 @@ impl Binder<'_> {
             Some(operand) => self.bind(operand, None)?,
             None => (Term::Constant(Value::Bool(true)), Type::Boolean),
         };
-        let aggregate = Aggregate::new(name, term, ty)?;
+        let aggregate = Aggregate::new(name, ty)?;
         let bound = (Term::Aggregate(aggregates.len()), aggregate.ty.clone());
-        aggregates.push(aggregate);
+        aggregates.push((aggregate, term));
         self.aggregates = Some(aggregates);
         Ok(bound)
     }

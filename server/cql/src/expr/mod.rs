@@ -5,22 +5,28 @@ mod bind;
 mod functions;
 mod numbers;
 
-use std::rc::Rc;
+use std::sync::Arc;
 
-pub(crate) use bind::{Binder, Markers, label};
+use cairn_sql_types::guard;
+
+pub(crate) use bind::{Binder, Inputs, label};
 
 use crate::storage::row::Cell;
 use crate::{Result, Type, Value, invalid};
 
 /// The maximum size of a computed value, and of a result that is not split into pages.
 const RESULT_BYTES_MAX: usize = 128 << 20;
+/// The cost of evaluating a term, in the units of [`guard::work`].
+const ITEM_WORK: usize = 64;
 
-type Function = Rc<dyn Fn(&[Value]) -> Result<Value>>;
+type Function = Arc<dyn Fn(&[Value]) -> Result<Value> + Send + Sync>;
 
 #[derive(Clone)]
 pub(crate) enum Term {
     Constant(Value),
     Marker(usize),
+    /// One of [`Inputs::computed`], by its position among the arguments.
+    Computed(usize),
     Column(usize),
     Ttl(usize),
     Aggregate(usize),
@@ -44,26 +50,26 @@ impl Term {
     pub(crate) const NULL: Self = Self::Constant(Value::Null);
 
     /// Calls a function, unless an operand is null.
-    fn strict(operands: Vec<Term>, function: impl Fn(&[Value]) -> Result<Value> + 'static) -> Self {
+    fn strict(operands: Vec<Term>, function: impl Fn(&[Value]) -> Result<Value> + Send + Sync + 'static) -> Self {
         let call =
             move |values: &[Value]| if values.iter().any(Value::is_null) { Ok(Value::Null) } else { function(values) };
-        Self::Call(Rc::new(call), operands)
+        Self::Call(Arc::new(call), operands)
     }
 
-    fn map(self, function: impl Fn(&Value) -> Result<Value> + 'static) -> Self {
+    fn map(self, function: impl Fn(&Value) -> Result<Value> + Send + Sync + 'static) -> Self {
         Self::strict(vec![self], move |values| function(&values[0]))
     }
 
     pub(crate) fn evaluate(&self, scope: &Scope<'_>) -> Result<Value> {
         Ok(match self {
             Self::Constant(value) => value.clone(),
-            Self::Marker(at) => scope.arguments[*at].clone(),
+            Self::Marker(at) | Self::Computed(at) => scope.arguments[*at].clone(),
             Self::Column(at) => scope.row.get(*at).map(|cell| cell.value.clone()).unwrap_or_default(),
             Self::Ttl(at) => scope.row.get(*at).map(|cell| cell.ttl(scope.now)).unwrap_or_default(),
             Self::Aggregate(at) => scope.aggregates[*at].clone(),
-            Self::Compose(ty, items) => Value::compose(ty, evaluate_all(items, scope)?)?,
+            Self::Compose(ty, items) => Value::compose(ty, evaluate_operands(items, scope)?)?,
             Self::Call(function, operands) => {
-                let operands = evaluate_all(operands, scope)?;
+                let operands = evaluate_operands(operands, scope)?;
                 if operands.iter().any(Value::is_unset) {
                     invalid!("Invalid unset value for the argument of a function");
                 }
@@ -80,9 +86,15 @@ pub(crate) fn evaluate_all(terms: &[Term], scope: &Scope<'_>) -> Result<Vec<Valu
         let value = term.evaluate(scope)?;
         bytes += footprint(&value);
         check_size(bytes)?;
+        guard::work(ITEM_WORK);
         values.push(value);
     }
     Ok(values)
+}
+
+/// Evaluates the operands of a function, and passes a checkpoint for a result of their size.
+fn evaluate_operands(terms: &[Term], scope: &Scope<'_>) -> Result<Vec<Value>> {
+    evaluate_all(terms, scope).inspect(|values| guard::reserve(values.iter().map(footprint).sum()))
 }
 
 pub(crate) fn footprint(value: &Value) -> usize {

@@ -2,7 +2,7 @@
 //! transactional and part of every dump. The serialized names never change.
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
+use std::sync::Arc;
 
 use cairn_cql_protocol::ast::{ColumnDeclaration, Options, TableDeclaration, TypeName};
 use cairn_cql_protocol::parser::parse_type;
@@ -160,9 +160,9 @@ impl TypeDefinition {
         Ok(())
     }
 
-    pub(super) fn resolve(&self, keyspace: &Keyspace, name: &str) -> Result<Rc<UserType>> {
+    pub(super) fn resolve(&self, keyspace: &Keyspace, name: &str) -> Result<Arc<UserType>> {
         check_names(self.fields.iter().map(|field| &field.name))?;
-        let ty = Rc::new(UserType {
+        let ty = Arc::new(UserType {
             keyspace: keyspace.name.clone(),
             name: name.to_owned(),
             field_names: self.fields.iter().map(|field| field.name.clone()).collect(),

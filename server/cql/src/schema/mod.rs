@@ -8,6 +8,7 @@ mod table;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use cairn_cql_protocol::ast::{Name, Options, TypeName};
 use cairn_cql_protocol::response::SchemaChange;
@@ -32,12 +33,12 @@ pub(crate) struct Keyspace {
     pub(crate) options: Options,
     pub(crate) is_system: bool,
     /// A type follows those that it contains.
-    pub(crate) types: Vec<(Rc<UserType>, TypeDefinition)>,
+    pub(crate) types: Vec<(Arc<UserType>, TypeDefinition)>,
     pub(crate) tables: BTreeMap<String, Rc<Table>>,
 }
 
 impl Keyspace {
-    pub(crate) fn user_type(&self, name: &str) -> Result<&(Rc<UserType>, TypeDefinition)> {
+    pub(crate) fn user_type(&self, name: &str) -> Result<&(Arc<UserType>, TypeDefinition)> {
         let found = self.types.iter().find(|(ty, _)| ty.name == name);
         found.ok_or_else(|| Error::Invalid(format!("Unknown type {}.{name}", self.name)))
     }
@@ -86,7 +87,7 @@ impl Schema {
     }
 
     /// Returns the changes that lead from `older` to this schema.
-    fn changes_since(&self, older: &Self) -> Vec<SchemaChange> {
+    pub(crate) fn changes_since(&self, older: &Self) -> Vec<SchemaChange> {
         let (old, new) = (older.objects(), self.objects());
         let dropped = old.keys().rev().filter(|key| !new.contains_key(*key)).map(|key| ("DROPPED", key));
         let changed = new.iter().filter(|(key, definition)| old.get(*key) != Some(*definition));

@@ -3,11 +3,12 @@
 
 mod page;
 mod position;
+mod projection;
 mod pushdown;
 mod reader;
 
 use std::rc::Rc;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 use cairn_cql_protocol::ast::{self, Expr, Operator};
 use cairn_cql_protocol::request::Paging;
@@ -15,8 +16,10 @@ use cairn_cql_protocol::response::{Metadata, Response};
 use cairn_sql_access::{Mode, Session, Statement};
 
 use page::{Flow, Page};
+use projection::Projection;
 use reader::Reader;
 
+use crate::budget::Budget;
 use crate::expr::aggregate::Aggregate;
 use crate::expr::{Binder, Scope, Term, label};
 use crate::restrictions::{Predicate, Restrictions, Subject};
@@ -31,10 +34,9 @@ pub(crate) struct Select {
     pub(crate) table: Rc<Table>,
     pub(crate) restrictions: Restrictions,
     pub(crate) result: Metadata,
-    selectors: Vec<Term>,
-    /// The names and types of the selectors, if the result is one JSON column.
-    json: Option<Vec<(String, Type)>>,
+    projection: Arc<Projection>,
     aggregates: Vec<Aggregate>,
+    aggregate_operands: Arc<[Term]>,
     /// The number of leading key columns that identify a group, if rows are grouped.
     group_len: Option<usize>,
     is_distinct: bool,
@@ -50,7 +52,8 @@ impl Select {
     pub(crate) fn bind(binder: &mut Binder<'_>, table: &Rc<Table>, select: &ast::Select) -> Result<Self> {
         binder.aggregates = Some(Vec::new());
         let (selectors, columns) = bind_selectors(binder, &select.selectors)?;
-        let aggregates = binder.aggregates.take().unwrap_or_default();
+        let (aggregates, operands): (Vec<Aggregate>, Vec<Term>) =
+            binder.aggregates.take().into_iter().flatten().unzip();
         let restrictions = Restrictions::bind(binder, &select.relations)?;
         if select.is_distinct {
             let mut used = binder.used_columns.iter().copied().chain(restrictions.all().map(|own| own.columns.start));
@@ -76,7 +79,7 @@ impl Select {
         };
         Ok(Self {
             table: table.clone(),
-            json: select.is_json.then(|| columns.clone()),
+            projection: Arc::new(Projection { selectors, json: select.is_json.then(|| columns.clone()) }),
             result: table.metadata(if select.is_json { vec![("[json]".to_owned(), Type::Text)] } else { columns }),
             is_distinct: select.is_distinct,
             is_backward: table.is_descending != is_reversed(table, &restrictions, &select.order_by)?,
@@ -84,8 +87,8 @@ impl Select {
             limit: limit(&select.limit, "[limit]")?,
             partition_limit: limit(&select.partition_limit, "[per_partition_limit]")?,
             restrictions,
-            selectors,
             aggregates,
+            aggregate_operands: operands.into(),
             group_len,
         })
     }
@@ -95,16 +98,19 @@ impl Select {
         session: &mut Session,
         scope: Scope<'_>,
         paging: Paging<'_>,
+        budget: &Budget<'_>,
     ) -> Result<Response> {
         // Most reads need one statement. A transaction block would cost more.
-        if let Some(response) = Reader::new(session, Page::new(self, scope, paging)?, 1)?.read().await? {
+        if let Some(response) = Reader::new(session, Page::new(self, scope, paging, budget)?, 1)?.read().await? {
             return Ok(response);
         }
         let partition = self.restrictions.prefix.get(..self.table.partition_len);
         let has_one_partition = partition.is_some_and(|own| own.iter().all(|part| part.operator == Operator::Equal));
-        match Box::pin(self.read_in_block(session, scope, paging, has_one_partition)).await {
+        match Box::pin(self.read_in_block(session, scope, paging, budget, has_one_partition)).await {
             // SQL may have distributed the table or its static cells by another key.
-            Err(error) if error.state() == "25000" => Box::pin(self.read_in_block(session, scope, paging, false)).await,
+            Err(error) if error.state() == "25000" => {
+                Box::pin(self.read_in_block(session, scope, paging, budget, false)).await
+            }
             result => result,
         }
     }
@@ -114,6 +120,7 @@ impl Select {
         session: &mut Session,
         scope: Scope<'_>,
         paging: Paging<'_>,
+        budget: &Budget<'_>,
         is_on_one_shard: bool,
     ) -> Result<Response> {
         static SINGLE_SHARD: LazyLock<Statement> =
@@ -123,26 +130,31 @@ impl Select {
             if is_on_one_shard && !session.pipelines_commits() {
                 session.queue(&SINGLE_SHARD, &[]).await?;
             }
-            let response = Reader::new(session, Page::new(self, scope, paging)?, usize::MAX)?.read().await?;
+            let response = Reader::new(session, Page::new(self, scope, paging, budget)?, usize::MAX)?.read().await?;
             Ok(response.expect("the number of statements is not limited"))
         };
         transact(session, Mode::ReadOnly, read).await
     }
 
     /// Answers from the rows of a system table, in one page.
-    pub(crate) fn execute_on(&self, mut rows: Vec<Vec<Value>>, scope: Scope<'_>) -> Result<Response> {
-        let mut page = Page::new(self, scope, Paging::default())?;
+    pub(crate) async fn execute_on(
+        &self,
+        mut rows: Vec<Vec<Value>>,
+        scope: Scope<'_>,
+        budget: &Budget<'_>,
+    ) -> Result<Response> {
+        let mut page = Page::new(self, scope, Paging::default(), budget)?;
         rows.sort();
         if self.is_backward {
             rows.reverse();
         }
         for row in rows {
             let key = self.table.rows.encode_key(0, &row)?;
-            if page.push(row.into_iter().map(Cell::from).collect(), &key)? == Flow::Stop {
+            if page.push(row.into_iter().map(Cell::from).collect(), &key).await? == Flow::Stop {
                 break;
             }
         }
-        page.finish()
+        page.finish().await
     }
 }
 

@@ -4,13 +4,15 @@ use std::ops::Range;
 
 use cairn_cql_protocol::request::Paging;
 use cairn_cql_protocol::response::Response;
-use cairn_cql_protocol::value::json::{self, Dialect};
+use cairn_sql_types::memory_quota::MemoryCharge;
 use cairn_sql_types::{Datum, footprint};
 
 use super::Select;
 use super::position::Position;
+use super::projection::Projection;
+use crate::budget::Budget;
 use crate::expr::aggregate::Accumulator;
-use crate::expr::{Scope, Term, check_size, evaluate_all};
+use crate::expr::{Scope, Term, evaluate_all};
 use crate::restrictions::Predicate;
 use crate::schema::Origin;
 use crate::storage::row::Cell;
@@ -35,6 +37,7 @@ struct Group {
 pub(super) struct Page<'a> {
     pub(super) select: &'a Select,
     pub(super) scope: Scope<'a>,
+    pub(super) budget: &'a Budget<'a>,
     /// Each with its evaluated right side.
     pub(super) filters: Vec<(&'a Predicate, Value)>,
     pub(super) position: Position,
@@ -50,6 +53,7 @@ pub(super) struct Page<'a> {
     /// For a merged result, the key of each row and its place in `encoded`.
     unsorted: Vec<(Vec<Datum>, Range<usize>)>,
     unsorted_bytes: usize,
+    charge: MemoryCharge,
     has_more: bool,
 }
 
@@ -62,7 +66,12 @@ fn evaluate_limit(limit: Option<&Term>, scope: &Scope<'_>) -> Result<usize> {
 }
 
 impl<'a> Page<'a> {
-    pub(super) fn new(select: &'a Select, scope: Scope<'a>, paging: Paging<'_>) -> Result<Self> {
+    pub(super) fn new(
+        select: &'a Select,
+        scope: Scope<'a>,
+        paging: Paging<'_>,
+        budget: &'a Budget<'a>,
+    ) -> Result<Self> {
         let (table, restrictions) = (&select.table, &select.restrictions);
         let enforced =
             if table.origin == Origin::System { 0 } else { restrictions.prefix.len() + restrictions.slice.len() };
@@ -86,9 +95,11 @@ impl<'a> Page<'a> {
             encoded: Vec::new(),
             unsorted: Vec::new(),
             unsorted_bytes: 0,
+            charge: MemoryCharge::default(),
             has_more: false,
             select,
             scope,
+            budget,
             limit,
         })
     }
@@ -122,7 +133,8 @@ impl<'a> Page<'a> {
     }
 
     /// Offers the next row, with its stored key.
-    pub(super) fn push(&mut self, row: Vec<Cell>, key: &[Datum]) -> Result<Flow> {
+    pub(super) async fn push(&mut self, row: Vec<Cell>, key: &[Datum]) -> Result<Flow> {
+        self.budget.pause().await?;
         let (select, scope) = (self.select, Scope { row: &row, ..self.scope });
         for (filter, operand) in &self.filters {
             if !filter.holds(operand, &scope)? {
@@ -140,21 +152,20 @@ impl<'a> Page<'a> {
         in_partition += usize::from(is_new_row || select.group_len == Some(0));
         if in_partition > self.partition_limit {
             return Ok(Flow::NextPartition);
-        } else if is_new_row && !self.start_row()? {
+        } else if is_new_row && !self.start_row().await? {
             return Ok(Flow::Stop);
         }
         key.clone_into(&mut self.position.key);
         (self.position.token, self.position.returned_in_partition) = (self.token, in_partition);
         if select.group_len.is_some() {
+            let inputs = self.budget.compute(&select.aggregate_operands, &scope, evaluate_all).await?;
             let group = self.group.get_or_insert_with(|| Group::new(select, row.clone()));
-            select
-                .aggregates
-                .iter()
-                .zip(&mut group.accumulators)
-                .try_for_each(|(own, state)| own.add(state, &scope))?;
+            for ((aggregate, state), input) in select.aggregates.iter().zip(&mut group.accumulators).zip(inputs) {
+                aggregate.add(state, input)?;
+            }
             return Ok(Flow::NextRow);
         }
-        self.emit(&scope)?;
+        self.emit(&scope).await?;
         Ok(match self.remaining() {
             0 => Flow::Stop,
             _ if in_partition == self.partition_limit => Flow::NextPartition,
@@ -163,8 +174,8 @@ impl<'a> Page<'a> {
     }
 
     /// Counts a further result row. Returns false if the limit or the page has no room for it.
-    fn start_row(&mut self) -> Result<bool> {
-        self.close_group()?;
+    async fn start_row(&mut self) -> Result<bool> {
+        self.close_group().await?;
         if self.remaining() == 0 {
             return Ok(false);
         }
@@ -176,22 +187,19 @@ impl<'a> Page<'a> {
         Ok(!self.has_more)
     }
 
-    fn close_group(&mut self) -> Result<()> {
+    async fn close_group(&mut self) -> Result<()> {
         let Some(group) = self.group.take() else { return Ok(()) };
         let results = self.select.aggregates.iter().zip(group.accumulators).map(|(own, state)| own.finish(state));
         let aggregates = results.collect::<Result<Vec<_>>>()?;
-        self.emit(&Scope { row: &group.first_row, aggregates: &aggregates, ..self.scope })
+        Box::pin(self.emit(&Scope { row: &group.first_row, aggregates: &aggregates, ..self.scope })).await
     }
 
-    fn emit(&mut self, scope: &Scope<'_>) -> Result<()> {
-        let (mut values, start) = (evaluate_all(&self.select.selectors, scope)?, self.encoded.len());
-        if let Some(columns) = &self.select.json {
-            let members = columns.iter().zip(&values);
-            let object = json::object(
-                members.map(|((name, ty), own)| (json::name_to_key(name), json::print(own, ty, Dialect::Client))),
-            );
-            values = vec![object.into()];
-        }
+    async fn emit(&mut self, scope: &Scope<'_>) -> Result<()> {
+        let values = self.budget.compute(&self.select.projection, scope, Projection::evaluate).await?;
+        let start = self.encoded.len();
+        // A value that many selectors repeat is shared until it is encoded.
+        let bytes: usize = values.iter().map(crate::expr::footprint).sum();
+        self.budget.hold(&mut self.charge, start + self.unsorted_bytes + bytes)?;
         self.select.result.put_row(&values, &mut self.encoded);
         if self.select.is_merged {
             let mut key = self.position.key.clone();
@@ -201,15 +209,15 @@ impl<'a> Page<'a> {
             self.unsorted_bytes += footprint::of_all(&key);
             self.unsorted.push((key, start..self.encoded.len()));
         }
-        check_size(self.encoded.len() + self.unsorted_bytes)
+        Ok(())
     }
 
-    pub(super) fn finish(mut self) -> Result<Response> {
+    pub(super) async fn finish(mut self) -> Result<Response> {
         let select = self.select;
         if select.group_len == Some(0) && self.count == 0 {
             (self.group, self.count) = (Some(Group::new(select, Vec::new())), 1);
         }
-        self.close_group()?;
+        self.close_group().await?;
         if select.is_merged {
             let store = &select.table.rows;
             self.unsorted.sort_by(

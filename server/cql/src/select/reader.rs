@@ -89,7 +89,10 @@ impl<'a> Reader<'a> {
             let after = self.start.key.clone();
             self.read_range(&[], after).await?;
         }
-        self.statements_left.map(|_| self.page.finish()).transpose()
+        match self.statements_left {
+            Some(_) => self.page.finish().await.map(Some),
+            None => Ok(None),
+        }
     }
 
     fn may_run_statement(&mut self) -> bool {
@@ -182,6 +185,7 @@ impl<'a> Reader<'a> {
                 store.scan_keys(self.session, &conditions, limit).await?
             };
             for (at, row) in rows.iter().enumerate() {
+                self.page.budget.pause().await?;
                 let (partition, is_candidate) = self.partition_of(store, row)?;
                 ends.extend((at + 1 == limit).then(|| partition.clone()));
                 partitions.extend(is_candidate.then_some(partition));
@@ -270,7 +274,7 @@ impl<'a> Reader<'a> {
         let mut row: Vec<Cell> = key.into_iter().map(Cell::from).collect();
         row.resize(table.key_len, Cell::default());
         row.append(&mut self.statics);
-        self.page.push(row, partition)
+        self.page.push(row, partition).await
     }
 
     /// Reads the rows that have a key prefix, are within the bounds, and follow the key `after` unless it is empty.
@@ -280,11 +284,11 @@ impl<'a> Reader<'a> {
         while self.may_run_statement() {
             if prefix.len() == table.key_len {
                 let rows = table.rows.get(self.session, prefix).await?;
-                return self.push_rows(&rows, true);
+                return self.push_rows(&rows, true).await;
             }
             let conditions = self.range_conditions(prefix, &after)?;
             let rows = table.rows.scan(self.session, conditions, is_backward, limit).await?;
-            let flow = self.push_rows(&rows, !prefix.is_empty())?;
+            let flow = self.push_rows(&rows, !prefix.is_empty()).await?;
             let Some(last) = rows.get(limit - 1).filter(|_| flow == Flow::NextRow) else { return Ok(flow) };
             after = last[..table.key_len].to_vec();
             let row_bytes = 1 + rows.iter().map(footprint::of_all).sum::<usize>() / limit;
@@ -310,7 +314,7 @@ impl<'a> Reader<'a> {
         Ok(conditions)
     }
 
-    fn push_rows(&mut self, rows: &Rows, is_one_partition: bool) -> Result<Flow> {
+    async fn push_rows(&mut self, rows: &Rows, is_one_partition: bool) -> Result<Flow> {
         let table = self.table;
         for datums in rows.iter() {
             let row = table.rows.decode(datums, self.page.scope.now)?;
@@ -318,7 +322,7 @@ impl<'a> Reader<'a> {
                 self.partition_has_rows = true;
                 let key = table.rows.decode_key(datums)?.into_iter().map(Cell::from);
                 let cells = key.chain(self.statics.iter().cloned()).chain(row.cells).collect();
-                let flow = self.page.push(cells, &datums[..table.key_len])?;
+                let flow = self.page.push(cells, &datums[..table.key_len]).await?;
                 if flow == Flow::Stop || flow == Flow::NextPartition && is_one_partition {
                     return Ok(flow);
                 }

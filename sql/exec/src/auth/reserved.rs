@@ -1,5 +1,5 @@
-//! The notification channels and advisory locks of the Redis protocol. Unlike others, they need a privilege, because
-//! they carry its messages and can block its writers. `docs/formats/redis.md` lists them.
+//! The notification channels and advisory locks of the Redis and CQL protocols. Unlike others, they need a privilege,
+//! because they carry messages and can block writers or DDL. `docs/formats/redis.md` and `cql.md` list them.
 
 use cairn_sql_catalog::role::Identity;
 use cairn_sql_catalog::shared::Shared;
@@ -13,6 +13,8 @@ const CHANNELS: [&str; 4] = ["redis_changed", "redis_events", "redis_messages", 
 const LOCK_CLASS: i32 = 104_388_036;
 /// The second key of the lock that clients take. The other two belong to the server's own sessions.
 const WRITERS_LOCK: i32 = 2;
+/// `hashtext('cql')`, the first key of the lock under which CQL's DDL commits.
+const CQL_LOCK_CLASS: i32 = 1_600_730_531;
 
 fn is_member(who: &Identity, shared: &Shared) -> bool {
     who.superuser || shared.role(ROLE).is_some_and(|role| who.has(role.oid()))
@@ -38,6 +40,9 @@ pub(crate) fn check_call(who: &Identity, shared: &Shared, function: &str, args: 
                     Err(denied("permission denied for advisory lock").detail("It is reserved for the Redis protocol."))
                 }
             }
+        }
+        [Datum::Int4(CQL_LOCK_CLASS), Datum::Int4(1)] if function.contains("_advisory_") => {
+            Err(denied("permission denied for advisory lock").detail("It is reserved for the CQL protocol."))
         }
         _ => Ok(()),
     }

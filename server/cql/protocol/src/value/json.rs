@@ -1,5 +1,6 @@
 //! The JSON form of values, for `SELECT JSON` and `INSERT JSON` and for the columns that are stored as `jsonb`.
 
+use cairn_sql_types::guard;
 use serde_json::Value as Json;
 
 use super::binary::count_items;
@@ -7,6 +8,9 @@ use super::{Value, text};
 use crate::error::{Error, Result};
 use crate::invalid;
 use crate::types::Type;
+
+/// The cost of printing or converting one value, in the units of [`guard::work`].
+const VALUE_WORK: usize = 128;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Dialect {
@@ -17,6 +21,7 @@ pub enum Dialect {
 }
 
 pub fn print(value: &Value, ty: &Type, dialect: Dialect) -> String {
+    guard::work(VALUE_WORK);
     let list = |items: Vec<String>| format!("[{}]", items.join(", "));
     match (value, ty) {
         (Value::Null | Value::Unset, _) => "null".to_owned(),
@@ -44,8 +49,20 @@ pub fn print(value: &Value, ty: &Type, dialect: Dialect) -> String {
             Json::from(text::print(value, ty)).to_string()
         }
         _ if ty.is_number() || *ty == Type::Boolean => text::print(value, ty),
-        _ => Json::from(native(value, ty, dialect)).to_string(),
+        _ => quote(native(value, ty, dialect)),
     }
+}
+
+/// Prints a JSON string, after a checkpoint for it and for the value that will get a copy.
+fn quote(text: String) -> String {
+    let width = |byte: u8| match byte {
+        ..b' ' => 6,
+        b'"' | b'\\' => 2,
+        _ => 1,
+    };
+    guard::work(4 * text.len());
+    guard::reserve(2 * text.bytes().map(width).sum::<usize>());
+    Json::from(text).to_string()
 }
 
 /// Returns the key of a map's entry in a JSON object.
@@ -65,7 +82,7 @@ fn native(value: &Value, ty: &Type, dialect: Dialect) -> String {
 
 /// Prints an object whose values are JSON already.
 pub fn object(members: impl Iterator<Item = (String, String)>) -> String {
-    let members: Vec<_> = members.map(|(key, value)| format!("{}: {value}", Json::from(key))).collect();
+    let members: Vec<_> = members.map(|(key, value)| format!("{}: {value}", quote(key))).collect();
     format!("{{{}}}", members.join(", "))
 }
 
@@ -80,6 +97,7 @@ pub fn key_to_name(key: &str) -> String {
 }
 
 pub fn parse_document(text: &str) -> Result<Json> {
+    guard::work(8 * text.len());
     serde_json::from_str(text).map_err(|error| Error::Invalid(format!("Could not decode JSON string: {error}")))
 }
 
@@ -98,6 +116,7 @@ struct Converter {
 
 impl Converter {
     fn value(&mut self, json: &Json, ty: &Type) -> Result<Value> {
+        guard::work(VALUE_WORK);
         // A stored collection may have grown past the limit of one request.
         if self.dialect == Dialect::Client {
             count_items(ty, &mut self.count)?;
