@@ -28,6 +28,7 @@ pub(crate) fn start(config: &Config, clients: &Clients) -> Result<ProtocolTask, 
     tracing::info!(address = %listener.local_addr()?, tls = tls.is_some(), "listening for Redis clients");
     let options = Options { database: config.redis_database.clone(), superuser: config.pg_user.clone() };
     let server = Server::on_node(options, clients.connector(), tls.is_some());
+    server.set_authentication_timeout(config.pg_authentication_timeout);
     let host = match clients.member() {
         _ if !address.ip().is_unspecified() => address.ip().to_string(),
         Some(_) => {
@@ -41,13 +42,14 @@ pub(crate) fn start(config: &Config, clients: &Clients) -> Result<ProtocolTask, 
         listener.local_addr()?.port(),
     );
     let (background, slots) = (server.clone().run(), Arc::new(Semaphore::new(config.pg_connections_max)));
+    let handshake_timeout = HANDSHAKE_TIMEOUT.min(config.pg_authentication_timeout);
     let accept = accept_tcp(listener, move |stream: TcpStream| {
         let (server, tls, slot) = (server.clone(), tls.clone(), slots.clone().try_acquire_owned());
         tokio::task::spawn_local(async move {
             let peer = Peer { client: stream.peer_addr()?, server: stream.local_addr()? };
             let mut stream: Box<dyn ByteStream> = match tls {
                 Some(_) if slot.is_err() => return Ok(()),
-                Some(tls) => Box::new(tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await??),
+                Some(tls) => Box::new(tokio::time::timeout(handshake_timeout, tls.accept(stream)).await??),
                 None => Box::new(stream),
             };
             if slot.is_err() {

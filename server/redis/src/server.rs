@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Mutex, watch};
@@ -28,6 +28,7 @@ use crate::{connection, maintenance, notifications, schema};
 
 /// The sessions that Redis clients leave free, unless that is more than a quarter of all.
 const RESERVED_SESSIONS: i64 = 10;
+const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A connection to a Redis client or to the database.
 pub trait ByteStream: AsyncRead + AsyncWrite + Unpin {}
@@ -84,6 +85,7 @@ pub struct Server {
     /// Whether maintenance should pack the edits of SQL in its next round.
     pub(crate) needs_packing: Cell<bool>,
     pub(crate) catalog_answers: schema::Answers,
+    pub(crate) authentication_timeout: Cell<Duration>,
     source: Source,
     creating: Mutex<()>,
     usage: RoleUsage,
@@ -122,6 +124,7 @@ impl Server {
             has_schema: Default::default(),
             needs_packing: Cell::new(true),
             catalog_answers: Default::default(),
+            authentication_timeout: Cell::new(AUTHENTICATION_TIMEOUT),
             source,
             creating: Mutex::default(),
             usage: RoleUsage::default(),
@@ -132,6 +135,12 @@ impl Server {
     #[doc(hidden)]
     pub fn advertise(&self, instance: &str, host: &str, port: u16) {
         self.cluster.listener.get_or_init(|| (format!("{host}:{port}"), instance.to_owned()));
+    }
+
+    /// Sets the time that a client has to log in, after it connects or sends `RESET`.
+    #[doc(hidden)]
+    pub fn set_authentication_timeout(&self, timeout: Duration) {
+        self.authentication_timeout.set(timeout);
     }
 
     /// Delivers messages, removes expired keys and enforces the memory limit, until the future is dropped.

@@ -28,7 +28,6 @@ use crate::{ByteStream, Peer, Server, cluster, eviction};
 
 /// How many pipelined commands share a transaction, and therefore a WAL sync.
 const BATCH_COMMANDS_MAX: usize = 512;
-const LOGIN_TIME_MAX: Duration = Duration::from_secs(60);
 
 struct Connection {
     server: Rc<Server>,
@@ -63,10 +62,15 @@ async fn serve_client(server: Rc<Server>, stream: Box<dyn ByteStream>, peer: Pee
     let (db, batch, queue, watched, is_quitting) = Default::default();
     let pipeline = Rc::new(Pipeline::new(client.clone()));
     let mut connection = Connection { server, client, peer, socket, db, batch, pipeline, queue, watched, is_quitting };
-    if let Err(error) = connection.run().await {
-        connection.socket.send(error.into_reply()?).await?;
-    }
-    connection.socket.flush().await
+    let ended = connection.run().await;
+    let timeout = if connection.db.is_some() { Duration::MAX } else { connection.server.authentication_timeout.get() };
+    let last_replies = async {
+        if let Err(error) = ended {
+            connection.socket.send(error.into_reply()?).await?;
+        }
+        connection.socket.flush().await
+    };
+    tokio::time::timeout(timeout, last_replies).await.map_err(std::io::Error::from)?
 }
 
 impl Connection {
@@ -78,7 +82,12 @@ impl Connection {
         }
         Box::pin(self.log_in_without_password()).await?;
         while !self.is_quitting {
-            match self.socket.next_command(self.db.is_some()) {
+            if self.db.is_none() {
+                let timeout = self.server.authentication_timeout.get();
+                Box::pin(tokio::time::timeout(timeout, self.await_login())).await.map_err(std::io::Error::from)??;
+                continue;
+            }
+            match self.socket.next_command(true) {
                 Ok(Some(words)) => self.receive(words).await?,
                 exhausted => {
                     self.run_batch().await?;
@@ -91,11 +100,23 @@ impl Connection {
         Ok(())
     }
 
+    /// Answers commands until the client has logged in or quits.
+    async fn await_login(&mut self) -> Result<()> {
+        while self.db.is_none() && !self.is_quitting {
+            match self.socket.next_command(false)? {
+                Some(words) => self.receive(words).await?,
+                None => {
+                    self.socket.flush().await?;
+                    self.socket.read().await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Waits for input or for messages to deliver. The future may be dropped.
     async fn wait(&mut self) -> Result<()> {
-        let Some(db) = &mut self.db else {
-            return tokio::time::timeout(LOGIN_TIME_MAX, self.socket.read()).await.map_err(std::io::Error::from)?;
-        };
+        let Some(db) = &mut self.db else { return Ok(()) };
         let gets_messages = self.client.is_resp3.get() || self.client.is_subscriber();
         tokio::select! {
             biased;

@@ -116,6 +116,17 @@ fn subscribers_get_messages_and_keyspace_events() {
 }
 
 #[test]
+fn clients_that_do_not_log_in_are_disconnected() {
+    let (mut server, port) = start(&["instance.pg.auth=scram-sha-256", "instance.pg.password=secret"]);
+    server.set_parameter("instance.pg.authentication_timeout", "3");
+    server.restart().expect("a restart");
+    let (mut member, mut talker) = (connect(port), connect(port));
+    assert_eq!(member.run("auth secret"), "OK");
+    eventually(30, "the server closes the connection", || talker.call(&["ping"]).is_err());
+    assert_eq!(member.run("ping"), "PONG");
+}
+
+#[test]
 fn database_roles_log_in() {
     let (mut server, port) = start(&[]);
     connect(port).run("set k v");
