@@ -48,6 +48,10 @@ impl RowTransform for ProjectSet {
         "ProjectSet"
     }
 
+    fn is_row_by_row(&self) -> bool {
+        true
+    }
+
     fn limits(&self) -> guard::Limits {
         self.run.host.limits()
     }

@@ -48,6 +48,11 @@ pub(crate) trait RowTransform: fmt::Debug + Send + Sync {
     fn limits(&self) -> guard::Limits {
         guard::Limits::default()
     }
+    /// Returns whether the results for a row are independent of the other rows, so that a filter may come first.
+    fn is_row_by_row(&self) -> bool {
+        false
+    }
+
     /// Rebinds the transform to another run.
     fn for_run(&self, run: &Arc<Run>) -> Arc<dyn RowTransform>;
     /// Starts an execution.
@@ -221,6 +226,11 @@ impl UserDefinedLogicalNodeCore for Transform {
     fn with_exprs_and_inputs(&self, _: Vec<Expr>, inputs: Vec<LogicalPlan>) -> Result<Self> {
         let input = inputs.into_iter().next().ok_or_else(|| wrap(SqlError::internal("row transform has no input")))?;
         Self::new(input, self.transform.clone(), self.places.clone())
+    }
+
+    fn prevent_predicate_push_down_columns(&self) -> std::collections::HashSet<String> {
+        let stays_above = |place: &&RowColumn| place.role == Role::Made || !self.transform.is_row_by_row();
+        self.places.iter().filter(stays_above).map(|place| place.column.name.clone()).collect()
     }
 
     /// Prunes unneeded input columns. Otherwise each row of a set would carry a copy of the document that it came from.

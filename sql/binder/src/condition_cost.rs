@@ -32,6 +32,20 @@ impl Expr {
     }
 }
 
+/// Returns the positions of the conjuncts that guard the one at `guarded`, in the order of their tests: those that
+/// precede it, and those that cannot fail. An outer join must test them before it computes a key of that conjunct.
+#[doc(hidden)]
+pub fn guards_of(conjuncts: &[&Expr], guarded: usize) -> Vec<usize> {
+    let rank = |at: usize| (conjuncts[at].condition_cost(), at);
+    let guards = |at: &usize| {
+        let own = conjuncts[*at];
+        *at != guarded && !own.is_volatile() && (!own.can_fail() || rank(*at) < rank(guarded))
+    };
+    let mut found: Vec<usize> = (0..conjuncts.len()).filter(guards).collect();
+    found.sort_by_cached_key(|at| rank(*at));
+    found
+}
+
 /// Returns the cost for one row, or `None` for a constant.
 fn cost(expr: &Expr) -> Option<usize> {
     let mut children: Option<usize> = None;

@@ -92,6 +92,8 @@ pub use bind::{Binder, collects_values, missing_result_error, routine_statement_
 pub use bind::{FieldChanges, StoredText};
 pub use compat::triggered::{RowCalls, Triggered, Upsert};
 pub use compat::*;
+#[doc(hidden)]
+pub use condition_cost::guards_of;
 pub use core_calls::SplitCalls;
 pub use dependencies::{relations_named, view_text};
 pub use evaluation::SubqueryId;

@@ -8,6 +8,7 @@ use datafusion::common::{Column, JoinType, NullEquality};
 use datafusion::logical_expr::{EmptyRelation, Expr, Extension, LogicalPlan, LogicalPlanBuilder, SortExpr, lit};
 use rustc_hash::FxHashSet;
 
+use super::join_keys::guards_in;
 use super::scope::{Plan, Slot, is_volatile};
 use super::{Domain, Lowered, Lowerer};
 use crate::aggregate::{Call, Kernel, Stage};
@@ -201,8 +202,8 @@ impl Lowerer {
     ) -> Result<Plan, SqlError> {
         let mut keys: (Vec<Column>, Vec<Column>) = Default::default();
         let mut rest = Vec::new();
-        for condition in on {
-            match self.equal_sides(&mut left, &mut right, condition)? {
+        for (at, condition) in on.iter().enumerate() {
+            match self.equal_sides(&mut left, &mut right, condition, &guards_in(kind, on, at))? {
                 Some((a, b)) => {
                     keys.0.push(a);
                     keys.1.push(b);
@@ -211,7 +212,7 @@ impl Lowerer {
             }
         }
         for at in (0..rest.len()).take_while(|_| keys.0.is_empty()) {
-            if let Some(equality) = self.as_equality(&mut left, &mut right, kind, rest[at])? {
+            if let Some(equality) = self.as_equality(&mut left, &mut right, kind, rest[at], &guards_in(kind, on, at))? {
                 let mut on = on.to_vec();
                 on[at] = equality;
                 return self.join(left, right, kind, &on);

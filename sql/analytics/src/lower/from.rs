@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use cairn_sql_binder::tree::{Expr as Tree, FromItem, JoinKind, ROW_ID_COLUMN, RelId, Subquery};
+use cairn_sql_binder::tree::{Expr as Tree, FromItem, JoinKind, Query, ROW_ID_COLUMN, RelId, Subquery};
 use cairn_sql_catalog::schema::{Table, TableKey};
 use cairn_sql_types::{SqlError, Type, TypeId};
 use datafusion::common::{Column, JoinType};
@@ -16,7 +16,7 @@ use rustc_hash::FxHashSet;
 use super::build::{conjunction, has_subquery, join_plans, one_row, rels};
 use super::condition::{conjuncts, implied};
 use super::order::{Unit, Waiting};
-use super::outer::{Late, make_inner, postpone};
+use super::outer::{Late, make_inner, postpone, take_guards, with_guards};
 use super::scope::{Name, Plan, Slot, is_volatile};
 use super::{Domain, Lowerer};
 use crate::context::Run;
@@ -43,7 +43,7 @@ impl Lowerer {
         items.iter().for_each(|item| flatten(item, &self.run, &mut flat, &mut all));
         make_inner(&mut flat, &mut all, &self.run);
         let outer = postpone(&mut flat, &mut all, &self.run);
-        let (late, mut open): (Vec<Tree>, Vec<Tree>) =
+        let (mut late, mut open): (Vec<Tree>, Vec<Tree>) =
             all.into_iter().partition(|condition| has_subquery(condition) || is_volatile(condition));
         let implied: Vec<Tree> = open.iter().flat_map(|condition| implied(condition, &self.run)).collect();
         open.extend(implied);
@@ -60,8 +60,8 @@ impl Lowerer {
             let needs: FxHashSet<RelId> = used(item).into_iter().filter(|rel| !own.contains(rel)).collect();
             match needs.is_empty() {
                 true => {
-                    let unit = self.unit(item, own, &open)?;
-                    units.push(unit);
+                    let guards = [take_guards(item, &mut open), take_guards(item, &mut late)].concat();
+                    units.push(self.unit(item, own, &open, guards)?);
                 }
                 false => waiting.push(Waiting { item, needs, rels: own }),
             }
@@ -83,8 +83,15 @@ impl Lowerer {
         Ok((unit.plan, late))
     }
 
-    /// Plans an item that does not refer to other items. `open` is used only for the row estimate.
-    fn unit(&mut self, item: &FromItem, rels: FxHashSet<RelId>, open: &[Tree]) -> Result<Unit, SqlError> {
+    /// Plans an item that does not refer to other items. It applies none of `open`, but may copy them. `guards`
+    /// filter the preserved side of an outer join.
+    fn unit(
+        &mut self,
+        item: &FromItem,
+        rels: FxHashSet<RelId>,
+        open: &[Tree],
+        guards: Vec<Tree>,
+    ) -> Result<Unit, SqlError> {
         let (plan, rows) = match item {
             FromItem::Table { rel, table, .. } if table.is_append_relation() => {
                 let is_mine = |condition: &&Tree| super::build::rels(condition).into_iter().eq([*rel]);
@@ -116,49 +123,42 @@ impl Lowerer {
                 let rows = self.run.rows_of(&source, &[])?;
                 (self.leaf(source, *rel, &columns)?, rows)
             }
-            FromItem::Subquery { rel, subquery, .. } => (self.derived(*rel, subquery)?, UNKNOWN_ROWS),
+            FromItem::Subquery { rel, subquery, .. } => {
+                let guarded = with_guards(&subquery.query, *rel, open);
+                (self.derived(*rel, guarded.as_ref().unwrap_or(&subquery.query))?, UNKNOWN_ROWS)
+            }
             FromItem::Cte { rel, cte, .. } => (self.cte(*rel, *cte)?, UNKNOWN_ROWS),
             FromItem::Function { rel, calls, columns, ordinality, .. } => {
                 (self.function(one_row(), *rel, calls, columns, *ordinality)?, 100)
             }
+            FromItem::Join { kind: JoinKind::Right, left, right, on } if !guards.is_empty() => {
+                let preserved = self.filtered_side(right, guards)?;
+                (self.outer_join_to(preserved, JoinKind::Left, left, on.as_ref())?, UNKNOWN_ROWS)
+            }
             FromItem::Join { kind, left, right, on } => {
-                (self.outer_join(None, *kind, left, right, on.as_ref())?, UNKNOWN_ROWS)
+                let left = self.filtered_side(left, guards)?;
+                (self.outer_join_to(left, *kind, right, on.as_ref())?, UNKNOWN_ROWS)
             }
         };
         Ok(Unit::new(plan, rels, rows))
     }
 
-    /// Joins an item that refers to columns of `current`.
-    pub(super) fn dependent(&mut self, current: Plan, item: &FromItem) -> Result<Plan, SqlError> {
+    /// Joins an item that refers to columns of `current`. `guards` filter the preserved side of an outer join.
+    pub(super) fn dependent(&mut self, current: Plan, item: &FromItem, guards: Vec<Tree>) -> Result<Plan, SqlError> {
         match item {
             FromItem::Subquery { rel, subquery, .. } => self.lateral(current, *rel, subquery, JoinType::Inner, &[]),
             FromItem::Function { rel, calls, columns, ordinality, .. } => {
                 self.function(current, *rel, calls, columns, *ordinality)
             }
             FromItem::Cte { rel, cte, .. } => self.join_correlated_cte(current, *rel, *cte, JoinType::Inner, &[]),
-            FromItem::Join { kind: JoinKind::Left, left, right, on } => {
-                self.outer_join(Some(current), JoinKind::Left, left, right, on.as_ref())
-            }
-            FromItem::Join { kind: JoinKind::Right, left, right, on } => {
-                self.outer_join(Some(current), JoinKind::Left, right, left, on.as_ref())
+            FromItem::Join { kind: JoinKind::Left, left: preserved, right: nullable, on }
+            | FromItem::Join { kind: JoinKind::Right, left: nullable, right: preserved, on } => {
+                let preserved = self.dependent_side(current, preserved, guards)?;
+                self.outer_join_to(preserved, JoinKind::Left, nullable, on.as_ref())
             }
             FromItem::Join { .. } => Err(SqlError::unsupported("a FULL JOIN that uses columns of an outer query")),
             _ => Err(SqlError::internal("unexpected lateral reference in FROM item")),
         }
-    }
-
-    /// Plans a LEFT, RIGHT or FULL join. If `base` is given, it is joined to the left side, and both sides may refer to
-    /// its columns.
-    fn outer_join(
-        &mut self,
-        base: Option<Plan>,
-        kind: JoinKind,
-        left: &FromItem,
-        right: &FromItem,
-        on: Option<&Tree>,
-    ) -> Result<Plan, SqlError> {
-        let left = self.side(base, left)?;
-        self.outer_join_to(left, kind, right, on)
     }
 
     /// Plans an outer join whose left side is already planned.
@@ -201,7 +201,7 @@ impl Lowerer {
                 _ => Err(SqlError::unsupported("this outer join with outer references in its inner side")),
             };
         }
-        let mut right_plan = self.side(None, right)?;
+        let mut right_plan = self.filtered_side(right, Vec::new())?;
         if conditions.iter().any(has_subquery) {
             let (on, difficult) = self.on_without_subqueries(&mut left_plan, &mut right_plan, conditions)?;
             if !difficult.is_empty() {
@@ -221,13 +221,15 @@ impl Lowerer {
         self.join(left_plan, right_plan, kind, &conditions)
     }
 
-    fn side(&mut self, base: Option<Plan>, item: &FromItem) -> Result<Plan, SqlError> {
-        let Some(base) = base else {
-            let (mut plan, late) = self.from(std::slice::from_ref(item), Vec::new(), None)?;
-            late.into_iter().try_for_each(|condition| self.condition(&mut plan, condition))?;
-            return Ok(plan);
-        };
-        let mut conditions = Vec::new();
+    /// Plans one side of an outer join, and applies conditions to it.
+    fn filtered_side(&mut self, item: &FromItem, conditions: Vec<Tree>) -> Result<Plan, SqlError> {
+        let (mut plan, late) = self.from(std::slice::from_ref(item), conditions, None)?;
+        late.into_iter().try_for_each(|condition| self.condition(&mut plan, condition))?;
+        Ok(plan)
+    }
+
+    /// Like [`Self::filtered_side`], but joins the side to `base`, whose columns both sides may refer to.
+    fn dependent_side(&mut self, base: Plan, item: &FromItem, mut conditions: Vec<Tree>) -> Result<Plan, SqlError> {
         let mut flat = Vec::new();
         flatten(item, &self.run, &mut flat, &mut conditions);
         let (mut late, mut conditions): (Vec<Tree>, Vec<Tree>) =
@@ -244,7 +246,10 @@ impl Lowerer {
             defined(item, &mut own);
             let needs: FxHashSet<RelId> = used(item).into_iter().filter(|rel| !own.contains(rel)).collect();
             match needs.is_empty() {
-                true => units.push(self.unit(item, own, &conditions)?),
+                true => {
+                    let guards = [take_guards(item, &mut conditions), take_guards(item, &mut late)].concat();
+                    units.push(self.unit(item, own, &conditions, guards)?);
+                }
                 false => waiting.push(Waiting { item, needs, rels: own }),
             }
         }
@@ -292,9 +297,9 @@ impl Lowerer {
     }
 
     /// Plans an uncorrelated subquery in FROM.
-    fn derived(&mut self, rel: RelId, subquery: &Subquery) -> Result<Plan, SqlError> {
-        let lowered = self.query(&subquery.query, None)?;
-        self.ordered_relation(lowered, rel, subquery.query.columns.len())
+    fn derived(&mut self, rel: RelId, query: &Query) -> Result<Plan, SqlError> {
+        let lowered = self.query(query, None)?;
+        self.ordered_relation(lowered, rel, query.columns.len())
     }
 
     /// Projects these columns under fresh names.

@@ -1,16 +1,18 @@
 //! Hash join keys: converts both sides of an equality to a common type.
 
+use cairn_sql_binder::guards_of;
 use cairn_sql_binder::tree::Expr as Tree;
 use cairn_sql_types::comparison::Comparison;
 use cairn_sql_types::datetime::arith::date_to_timestamp;
 use cairn_sql_types::kernel::{Body, EvalContext, Function, Volatility};
 use cairn_sql_types::{Datum, SqlError, Type, TypeId, casts};
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::Column;
+use datafusion::common::{Column, JoinType};
 use datafusion::logical_expr::{Cast, Expr};
 
 use super::Lowerer;
 use super::build::key;
+use super::lazy_branches::only_where;
 use super::scope::{Plan, is_volatile};
 use super::subquery::BOOL;
 use crate::sortable;
@@ -47,12 +49,13 @@ fn common_key(a: Type, b: Type) -> Option<Common> {
 
 impl Lowerer {
     /// Adds key columns for a condition `a = b` whose operands come from different sides. Returns `None` for other
-    /// conditions.
+    /// conditions. A key that can fail is NULL for the rows that fail the `guards` of their side.
     pub(super) fn equal_sides(
         &mut self,
         left: &mut Plan,
         right: &mut Plan,
         condition: &Tree,
+        guards: &[&Tree],
     ) -> Result<Option<(Column, Column)>, SqlError> {
         let Tree::Call { function, args, .. } = condition else { return Ok(None) };
         let (Some(Comparison::Equal), [a, b]) = (Comparison::of(function), args.as_slice()) else { return Ok(None) };
@@ -65,7 +68,8 @@ impl Lowerer {
             () if left.has(b) && right.has(a) => (b, a),
             () => return Ok(None),
         };
-        Ok(Some((self.common(left, a, common)?, self.common(right, b, common)?)))
+        let (a, b) = (guarded(a, left, guards), guarded(b, right, guards));
+        Ok(Some((self.common(left, &a, common)?, self.common(right, &b, common)?)))
     }
 
     fn common(&mut self, plan: &mut Plan, expr: &Tree, common: Common) -> Result<Column, SqlError> {
@@ -87,6 +91,20 @@ impl Lowerer {
         };
         self.with_column(plan, value)
     }
+}
+
+/// Returns the conditions that guard the one at `at`. An inner join needs none, because they have filtered its inputs.
+pub(super) fn guards_in(kind: JoinType, on: &[Tree], at: usize) -> Vec<&Tree> {
+    if !matches!(kind, JoinType::Left | JoinType::Right) || !on[at].can_fail() {
+        return Vec::new();
+    }
+    guards_of(&Vec::from_iter(on), at).into_iter().map(|guard| &on[guard]).collect()
+}
+
+/// Makes a key that can fail NULL for the rows that fail the guards of its side.
+pub(super) fn guarded(key: &Tree, side: &Plan, guards: &[&Tree]) -> Tree {
+    let own: Vec<Tree> = guards.iter().copied().filter(|guard| side.has(guard)).cloned().collect();
+    if own.is_empty() || !key.can_fail() { key.clone() } else { only_where(Tree::And(own), key.clone()) }
 }
 
 /// [`datetime_key`] as a function that plans can call.

@@ -143,7 +143,7 @@ fn reads_element(expr: &Tree) -> bool {
 }
 
 /// Builds `CASE WHEN condition THEN value END`.
-fn only_where(condition: Tree, value: Tree) -> Tree {
+pub(super) fn only_where(condition: Tree, value: Tree) -> Tree {
     let ty = value.ty();
     Tree::Case { branches: vec![(condition, value)], otherwise: Box::new(Tree::Const(Datum::Null, ty)), ty }
 }

@@ -17,6 +17,7 @@ use rustc_hash::FxHashSet;
 use super::Lowerer;
 use super::build::rels;
 use super::from::relation;
+use super::join_keys::guarded;
 use super::scope::{Name, Plan, is_volatile};
 use super::subquery::BOOL;
 
@@ -95,11 +96,13 @@ impl Lowerer {
         right: &mut Plan,
         kind: JoinType,
         condition: &Tree,
+        guards: &[&Tree],
     ) -> Result<Option<Tree>, SqlError> {
         use JoinType::{Inner, Left, LeftAnti, LeftSemi, Right};
-        let Some(one_of) = OneOf::of(condition) else { return Ok(None) };
+        let Some(mut one_of) = OneOf::of(condition) else { return Ok(None) };
         let is_left = left.has(&one_of.array) && right.has(one_of.operand);
         let is_right = right.has(&one_of.array) && left.has(one_of.operand);
+        one_of.array = guarded(&one_of.array, if is_left { left } else { right }, guards);
         Ok(Some(match kind {
             Inner | Left | LeftSemi | LeftAnti if is_right => one_of.equals(self.elements(right, &one_of)?),
             Inner | Right if is_left => one_of.equals(self.elements(left, &one_of)?),

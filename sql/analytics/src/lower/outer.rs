@@ -5,7 +5,8 @@
 //! (a LEFT JOIN b ON p) JOIN c ON a.x = c.x  =  (a JOIN c ON a.x = c.x) LEFT JOIN b ON p  c may filter a first
 //! ```
 
-use cairn_sql_binder::tree::{Expr as Tree, FromItem, JoinKind, RelId};
+use cairn_sql_binder::tree::{Body, Distinct, Expr as Tree, FromItem, JoinKind, Query, RelId, Target};
+use cairn_sql_types::SqlError;
 use rustc_hash::FxHashSet;
 
 use super::build::{has_subquery, rels};
@@ -56,6 +57,72 @@ pub(super) fn postpone<'a>(items: &mut Vec<&'a FromItem>, conditions: &mut Vec<T
     }
     late.reverse();
     late
+}
+
+/// Takes the conditions that read only the preserved side of an outer join, if the join can fail for the rows that they
+/// reject. They must filter that side first.
+pub(super) fn take_guards(item: &FromItem, conditions: &mut Vec<Tree>) -> Vec<Tree> {
+    let preserved = match item {
+        FromItem::Join { kind: JoinKind::Left, left, .. } => left,
+        FromItem::Join { kind: JoinKind::Right, right, .. } => right,
+        _ => return Vec::new(),
+    };
+    let (mut own, can_fail) = (FxHashSet::default(), has_fallible_join(item));
+    defined(preserved, &mut own);
+    let is_guard = |condition: &mut Tree| {
+        let used = rels(condition);
+        can_fail && !used.is_empty() && used.is_subset(&own) && !is_volatile(condition)
+    };
+    conditions.extract_if(.., is_guard).collect()
+}
+
+/// Returns whether an item has an outer join that computes something from the rows of one side.
+fn has_fallible_join(item: &FromItem) -> bool {
+    let (mut is_outer, mut can_fail, mut is_nested) = (false, false, false);
+    item.walk(&mut |part| {
+        is_outer |= matches!(part, FromItem::Join { kind: JoinKind::Left | JoinKind::Right, .. });
+        can_fail |= !part.outer_columns().is_empty() || part.exprs().iter().any(Tree::can_fail);
+        if let FromItem::Subquery { subquery, .. } = part
+            && let Body::Select(select) = &subquery.query.body
+        {
+            is_nested |= select.from.iter().any(has_fallible_join);
+        }
+    });
+    is_outer && can_fail || is_nested
+}
+
+/// Copies the conditions on a view or subquery into its WHERE, if it has a join that they may guard. The optimizer
+/// would move them too late: by then, the rows of the preserved side have been shared with the other side.
+pub(super) fn with_guards(query: &Query, rel: RelId, conditions: &[Tree]) -> Option<Query> {
+    let Body::Select(select) = &query.body else { return None };
+    let is_plain = query.limit.is_none()
+        && query.offset.is_none()
+        && query.locking.is_empty()
+        && select.grouping.is_none()
+        && select.windows.is_empty()
+        && select.distinct == Distinct::No;
+    if !is_plain || !select.from.iter().any(has_fallible_join) {
+        return None;
+    }
+    let mut select = select.clone();
+    let own = conditions.iter().filter(|condition| rels(condition).into_iter().eq([rel]));
+    let inner = own.filter_map(|condition| over_targets(condition.clone(), &select.targets).ok());
+    let guards: Vec<Tree> = inner.filter(|own| !has_subquery(own) && !is_volatile(own) && !own.returns_set()).collect();
+    if guards.is_empty() {
+        return None;
+    }
+    select.filter = Some(Tree::And(select.filter.take().into_iter().chain(guards).collect()));
+    Some(Query { body: Body::Select(select), ..query.clone() })
+}
+
+/// Replaces the columns of a subquery with their expressions.
+fn over_targets(expr: Tree, targets: &[Target]) -> Result<Tree, SqlError> {
+    match expr {
+        Tree::Column(_, at, _) => {
+            targets.get(at).map(|target| target.expr.clone()).ok_or_else(|| SqlError::internal("column has no target"))
+        }
+        other => other.map_children(&mut |child| over_targets(child, targets)),
+    }
 }
 
 fn can_wait(items: &[&FromItem], place: usize, conditions: &[Tree]) -> bool {

@@ -37,12 +37,15 @@ impl Builder<'_> {
     pub(super) fn join(&mut self, from: &[FromItem], path: &JoinPath, may_stop: bool) -> Planned<Stream> {
         let (effects, mut joined, mut cost) = (self.effects, None, Cost::default());
         if !path.gate.is_empty() || path.steps.is_empty() {
-            let row = Stream { registers: Vec::new(), ..self.values([], 1, "Result")? };
-            joined = Some(self.filter(row, "One-Time Filter", exprs(&path.gate))?);
+            joined = Some(self.gate(&path.gate)?);
         }
         for (at, step) in path.steps.iter().enumerate() {
             let reads_ahead = self.effects == effects && at > 0 && !may_stop;
-            let inner = self.step(from, step, may_stop)?;
+            let gate = if step.gate.is_empty() { None } else { Some(self.gate(&step.gate)?) };
+            let mut inner = self.step(from, step, may_stop)?;
+            if let Some(gate) = gate {
+                inner = nested_loop(gate, inner, None, false, false);
+            }
             cost = if at == 0 { step.cost } else { cost.joined(step.cost) };
             joined = Some(match joined {
                 None => inner,
@@ -57,6 +60,12 @@ impl Builder<'_> {
             });
         }
         self.filter(joined.ok_or(NotShort("an empty join"))?, "Filter", exprs(&path.last))
+    }
+
+    /// Builds a row without columns that exists only if the conjuncts hold.
+    fn gate(&mut self, conjuncts: &Conjuncts) -> Planned<Stream> {
+        let row = Stream { registers: Vec::new(), ..self.values([], 1, "Result")? };
+        self.filter(row, "One-Time Filter", exprs(conjuncts))
     }
 
     fn step(&mut self, from: &[FromItem], step: &Step, may_stop: bool) -> Planned<Stream> {

@@ -5,7 +5,8 @@
 
 use std::rc::Rc;
 
-use cairn_sql_binder::tree::{ExprSort, FromItem, RelId};
+use cairn_sql_binder::guards_of;
+use cairn_sql_binder::tree::{Expr, ExprSort, FromItem, RelId};
 use rustc_hash::FxHashMap;
 
 use super::assumptions::CHEAP_MICROS;
@@ -62,6 +63,8 @@ pub(crate) struct Step {
     pub(crate) buffer: Option<(Vec<HashKey>, Conjuncts)>,
     /// For a left join, the conjuncts that are tested after the null extension.
     pub(crate) left: Option<Conjuncts>,
+    /// For a left join, the conjuncts of ON that an outer row must satisfy before its keys are computed.
+    pub(crate) gate: Conjuncts,
     /// The cost for one outer row.
     pub(crate) cost: Cost,
 }
@@ -205,7 +208,13 @@ impl JoinSearch<'_, '_> {
         // A correlated subquery may do better with a hash table that all of its executions share.
         let is_repeated = self.goal.loops > 1.0 && !is_found_by_key(&inputs[0], &self.items[at]);
         let buffered = if is_repeated { self.buffered_step(at, &conjuncts)? } else { None };
-        let direct = inputs.into_iter().map(|input| Step { cost: input.cost, input, buffer: None, left: None });
+        let direct = inputs.into_iter().map(|input| Step {
+            cost: input.cost,
+            input,
+            buffer: None,
+            left: None,
+            gate: Vec::new(),
+        });
         Ok(direct
             .chain(buffered.filter(|step| step.buffer.as_ref().is_some_and(|(keys, _)| !keys.is_empty())))
             .collect())
@@ -236,7 +245,7 @@ impl JoinSearch<'_, '_> {
         let (testable, on) = (self.testable(at, placed), self.items[at].on.clone());
         let conjuncts = on.as_ref().unwrap_or(&testable);
         let input = self.input(at, conjuncts)?;
-        let mut step = Step { cost: input.cost, input, buffer: None, left: None };
+        let mut step = Step { cost: input.cost, input, buffer: None, left: None, gate: Vec::new() };
         let rows = if outer.is_single { 1.0 } else { outer.cost.rows.max(OUTER_ROWS_MIN) };
         let loops = self.goal.loops;
         let weight = |step: &Step| step.cost.once / loops + rows * step.cost.total;
@@ -246,11 +255,25 @@ impl JoinSearch<'_, '_> {
             let buffered = self.buffered_step(at, conjuncts)?;
             step = buffered.filter(|buffered| must_buffer || weight(buffered) < weight(&step)).unwrap_or(step);
         }
-        if on.is_some() {
+        if let Some(on) = &on {
+            step.gate = self.gate(at, on);
             step.cost = filtered(Cost { rows: step.cost.rows.max(1.0), ..step.cost }, &testable, 1.0);
             step.left = Some(in_test_order(&testable));
         }
         Ok(step)
+    }
+
+    /// Returns the conjuncts of ON that read only the outer row, and guard a join condition that can fail.
+    fn gate(&self, at: usize, on: &[Rc<Conjunct>]) -> Conjuncts {
+        let (item, on) = (&self.items[at], in_test_order(on));
+        let is_inner = |rel: &RelId| item.provides.contains(rel);
+        let is_join = |own: &Conjunct| own.relations.iter().any(is_inner) && !own.relations.iter().all(is_inner);
+        // As in PostgreSQL, a LATERAL item runs before ON is tested.
+        let guarded = on.iter().rposition(|own| is_join(own) && own.expr.can_fail());
+        let Some(guarded) = guarded.filter(|_| self.items_of(&item.reads) == 0) else { return Vec::new() };
+        let exprs: Vec<&Expr> = on.iter().map(|own| &own.expr).collect();
+        let guards = guards_of(&exprs, guarded).into_iter().map(|guard| on[guard].clone());
+        guards.filter(|guard| !guard.relations.iter().any(is_inner)).collect()
     }
 
     /// Returns a step that buffers an item, unless the item reads other items of the join.
@@ -279,7 +302,13 @@ impl JoinSearch<'_, '_> {
         let fill = input.cost.then(BUFFER, 1.0);
         // A correlated buffer is filled once for each execution of the join.
         let fill = if is_correlated { Cost { total: fill.total * self.goal.loops, ..fill } } else { fill };
-        Ok(Some(Step { input, buffer: Some((keys, in_test_order(&rest))), left: None, cost: probe.after(fill, false) }))
+        Ok(Some(Step {
+            input,
+            buffer: Some((keys, in_test_order(&rest))),
+            left: None,
+            gate: Vec::new(),
+            cost: probe.after(fill, false),
+        }))
     }
 
     fn input(&mut self, at: usize, conjuncts: &[Rc<Conjunct>]) -> Planned<Rc<Input>> {
