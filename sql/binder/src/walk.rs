@@ -2,7 +2,7 @@
 
 use cairn_sql_types::{SqlError, Type};
 
-use crate::tree::{Body, Expr, FrameBound, FromItem, Query, RelId, Select, Subquery, Subscript};
+use crate::tree::{Body, Expr, ExprSort, FrameBound, FromItem, Query, RelId, Select, Subquery, Subscript};
 
 /// Rebuilds one child.
 type Rebuild<'a> = &'a mut dyn FnMut(Expr) -> Result<Expr, SqlError>;
@@ -251,6 +251,23 @@ pub(crate) fn alike(left: &Expr, right: &Expr) -> bool {
         (true, true) => left.ty() == right.ty() && renumbered(left) == renumbered(right),
         _ => false,
     }
+}
+
+/// Returns whether two lists are pairwise [`alike`].
+pub(crate) fn all_alike<'e>(
+    left: impl IntoIterator<Item = &'e Expr>,
+    right: impl IntoIterator<Item = &'e Expr>,
+) -> bool {
+    let mut right = right.into_iter();
+    left.into_iter().all(|one| right.next().is_some_and(|other| alike(one, other))) && right.next().is_none()
+}
+
+/// Returns whether two lists of sort keys are [`alike`] and have the same directions.
+pub(crate) fn sorts_alike(left: &[ExprSort], right: &[ExprSort]) -> bool {
+    let is_alike = |(a, b): (&ExprSort, &ExprSort)| {
+        (a.descending, a.nulls_first) == (b.descending, b.nulls_first) && alike(&a.expr, &b.expr)
+    };
+    left.len() == right.len() && left.iter().zip(right).all(is_alike)
 }
 
 /// Returns the expression's `Debug` text, with the ids inside its subqueries renumbered in order of appearance.

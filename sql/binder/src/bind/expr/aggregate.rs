@@ -1,6 +1,6 @@
 //! Aggregate calls. Each call is stored in the query level that evaluates it, and expressions refer to it by index.
 
-use cairn_sql_types::kernel::{Aggregate, Volatility};
+use cairn_sql_types::kernel::Aggregate;
 use cairn_sql_types::resolve::{Callable, FunctionMatch, ResolvedCall};
 use cairn_sql_types::ty::Collated;
 use cairn_sql_types::{SqlError, SqlState, Type, TypeId, aggregates};
@@ -16,11 +16,13 @@ use super::locale::{aggregate_sort_keys, sort_locale, sort_operand};
 use super::nondeterministic;
 use super::result_domain::call_result_domain;
 use super::{bind_condition, bind_expr, bind_value};
+use crate::bind::query::collated_order::is_volatile;
 use crate::bind::query::order::check_sortable;
 use crate::bind::scope::ScopeItem;
 use crate::bind::stored_text::rewrite_extension_name;
 use crate::bind::{Binder, Clause, clause_name, error_at};
 use crate::tree::{AggregateCall, Expr, ExprSort, RelId};
+use crate::walk::{all_alike, sorts_alike};
 use cairn_sql_parser::ast::{Call, SortBy};
 use cairn_sql_parser::lexer::token::Pos;
 
@@ -66,8 +68,9 @@ pub(crate) fn place_aggregate(
         let message = "aggregate functions are not allowed in FROM clause of their own query level";
         return Err(error_at(SqlState::GROUPING_ERROR, message, pos));
     }
+    let may_share = may_share_result(binder.clause, aggregate_call.args.iter().chain(&aggregate_call.filter));
     let aggregates = &mut binder.levels[owner].aggregates;
-    let known = aggregates.iter().position(|other| same_aggregate(other, &aggregate_call));
+    let known = aggregates.iter().position(|other| may_share && same_aggregate(other, &aggregate_call));
     let index = known.unwrap_or_else(|| {
         aggregates.push(aggregate_call);
         aggregates.len() - 1
@@ -292,25 +295,15 @@ pub(super) fn aggregate_result_type(result: TypeId, domain: Option<TypeId>, args
 }
 
 fn same_aggregate(left: &AggregateCall, right: &AggregateCall) -> bool {
-    let exprs = |a: &[Expr], b: &[Expr]| a.len() == b.len() && a.iter().zip(b).all(|(a, b)| crate::walk::same(a, b));
-    let sorts = left.order_by.len() == right.order_by.len()
-        && left.order_by.iter().zip(&right.order_by).all(|(a, b)| {
-            crate::walk::same(&a.expr, &b.expr) && a.descending == b.descending && a.nulls_first == b.nulls_first
-        });
-    let filters = match (&left.filter, &right.filter) {
-        (Some(a), Some(b)) => crate::walk::same(a, b),
-        (None, None) => true,
-        _ => false,
-    };
-    let volatile = |call: &AggregateCall| {
-        call.args.iter().any(|arg| {
-            arg.any(|expr| matches!(expr, Expr::Call { function, .. } if function.volatility == Volatility::Volatile))
-        })
-    };
     std::ptr::eq(left.aggregate, right.aggregate)
         && left.distinct == right.distinct
-        && exprs(&left.args, &right.args)
-        && sorts
-        && filters
-        && !volatile(left)
+        && all_alike(&left.args, &right.args)
+        && sorts_alike(&left.order_by, &right.order_by)
+        && all_alike(&left.filter, &right.filter)
+}
+
+/// Returns whether an aggregate or window call with these operands may use the result of an equal, earlier one. With
+/// volatile operands, only a sort key may, because it stands for the equal entry of the select list.
+pub(super) fn may_share_result<'e>(clause: Clause, operands: impl IntoIterator<Item = &'e Expr>) -> bool {
+    matches!(clause, Clause::OrderBy | Clause::DistinctOn) || !operands.into_iter().any(|own| own.any(is_volatile))
 }

@@ -4,7 +4,7 @@ use cairn_sql_types::kernel::{Body, CastContext};
 use cairn_sql_types::resolve::{Callable, FunctionMatch, function};
 use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 
-use super::aggregate::{aggregate_result_type, is_hypothetical, sort_by};
+use super::aggregate::{aggregate_result_type, is_hypothetical, may_share_result, sort_by};
 use super::call::coerce_arguments;
 use super::coerce::{LocatedExpr, coerce_to_bigint, try_coerce};
 use super::collation::{check_collation_known, function_collation_use};
@@ -15,6 +15,7 @@ use crate::bind::query::order::{check_groupable, check_sortable};
 use crate::bind::stored_text::rewrite_extension_name;
 use crate::bind::{Binder, Clause, clause_name, error_at, type_name};
 use crate::tree::{Expr, ExprSort, Frame, FrameBound, FrameExclusion, FrameUnits, WindowCall, WindowFunction};
+use crate::walk::{all_alike, sorts_alike};
 use cairn_sql_parser::ast::{self, Call, Name, Over, SortBy, WindowSpec};
 use cairn_sql_parser::lexer::token::Pos;
 
@@ -60,9 +61,34 @@ pub(crate) fn place_window_call(
     binder.level().in_window = false;
     let window = bound?;
     let ty = window.ty;
-    let level = binder.level();
-    level.windows.push(window);
-    Ok(Expr::Window(level.windows.len() - 1, ty))
+    let may_share = may_share_result(binder.clause, window.args.iter().chain(&window.filter));
+    let windows = &mut binder.level().windows;
+    let known = windows.iter().position(|other| may_share && same_window_call(other, &window));
+    let index = known.unwrap_or_else(|| {
+        windows.push(window);
+        windows.len() - 1
+    });
+    Ok(Expr::Window(index, ty))
+}
+
+fn same_window_call(left: &WindowCall, right: &WindowCall) -> bool {
+    let same_function = match (left.function, right.function) {
+        (WindowFunction::Pure(a), WindowFunction::Pure(b)) => std::ptr::eq(a, b),
+        (WindowFunction::Aggregate(a), WindowFunction::Aggregate(b)) => std::ptr::eq(a, b),
+        _ => false,
+    };
+    let same_bound = |a: &FrameBound, b: &FrameBound| {
+        std::mem::discriminant(a) == std::mem::discriminant(b) && all_alike(a.offset(), b.offset())
+    };
+    same_function
+        && left.ty == right.ty
+        && all_alike(&left.args, &right.args)
+        && all_alike(&left.filter, &right.filter)
+        && all_alike(&left.partition_by, &right.partition_by)
+        && sorts_alike(&left.order_by, &right.order_by)
+        && (left.frame.units, left.frame.exclude) == (right.frame.units, right.frame.exclude)
+        && same_bound(&left.frame.start, &right.frame.start)
+        && same_bound(&left.frame.end, &right.frame.end)
 }
 
 fn bind_window_parts(binder: &mut Binder<'_>, call: &Call, name: &str, pos: Pos) -> Result<WindowCall, SqlError> {

@@ -34,7 +34,7 @@ pub(super) fn add_sort_keys(
     Ok(is_complete)
 }
 
-pub(super) fn is_volatile(part: &Expr) -> bool {
+pub(crate) fn is_volatile(part: &Expr) -> bool {
     let mut is_call =
         |part: &Expr| matches!(part, Expr::Call { function, .. } if function.volatility == Volatility::Volatile);
     is_call(part) || part.subquery().is_some_and(|inner| inner.query.any_expr(&mut is_call))

@@ -150,7 +150,7 @@ fn add_group_key(
     }
     let known = match target {
         Some(_) => keys.targets.iter().position(|known| *known == target),
-        None => keys.exprs.iter().position(|key| crate::walk::same(key, &expr)),
+        None => keys.exprs.iter().position(|key| crate::walk::alike(key, &expr)),
     };
     if let Some(index) = known {
         return Ok(index);
@@ -190,8 +190,12 @@ pub(crate) fn bind_grouping_call(binder: &mut Binder<'_>, args: &[ast::Expr], po
     let pos = args.first().map_or(pos, |arg| arg.pos);
     let args = args.iter().map(|arg| bind_value(binder, arg)).collect::<Result<Vec<_>, _>>()?;
     let level = binder.level();
-    level.groupings.push((args, pos));
-    Ok(Expr::GroupingId(vec![level.groupings.len() - 1]))
+    let known = level.groupings.iter().position(|(other, _)| crate::walk::all_alike(other, &args));
+    let index = known.unwrap_or_else(|| {
+        level.groupings.push((args, pos));
+        level.groupings.len() - 1
+    });
+    Ok(Expr::GroupingId(vec![index]))
 }
 
 /// Rewrites the expressions that are evaluated after grouping. Raises 42803 for an ungrouped column.

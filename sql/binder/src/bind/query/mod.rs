@@ -4,7 +4,7 @@
 //! it uses.
 
 mod collated_groups;
-mod collated_order;
+pub(crate) mod collated_order;
 pub(super) mod cte;
 pub(super) mod direct_args;
 pub(super) mod group;
