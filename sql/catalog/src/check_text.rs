@@ -155,7 +155,7 @@ pub(crate) fn with_schemas(text: &str, schema_of: &dyn Fn(&str) -> Option<String
 }
 
 /// Returns the length of the token that begins with `first`: a quoted text, a word or a single character.
-fn token_length(text: &str, first: char) -> usize {
+pub(crate) fn token_length(text: &str, first: char) -> usize {
     match first {
         '\'' => closing(text, '\''),
         '"' => closing(text, '"'),

@@ -9,7 +9,7 @@ use cairn_sql_types::functions::quote_ident;
 use serde::{Deserialize, Serialize};
 
 use crate::check_text::renamed;
-use crate::functions::index_definition::is_wrapped;
+use crate::functions::index_definition::shown;
 use crate::notes::{ColumnNotes, ReplicaIdentity};
 use crate::schema::{
     Column, Deferral, Distribution, ForeignAction, ForeignKey, Oid, Relation, Table, TableKey, TableKind, View,
@@ -248,7 +248,7 @@ impl Trigger {
         };
         let events: Vec<String> =
             Event::ALL.iter().chain(&[Event::Truncate]).filter(|own| self.events.has(**own)).map(event).collect();
-        let condition = self.condition.as_ref().map(|text| format!("WHEN {} ", in_parentheses(text, is_pretty)));
+        let condition = self.condition.as_ref().map(|text| format!("WHEN ({}) ", shown(text, is_pretty)));
         let condition = condition.unwrap_or_default();
         let mut clauses = String::from(match self.constraint.as_ref().map(TriggerConstraint::deferral) {
             Some(Deferral::Never) => "NOT DEFERRABLE INITIALLY IMMEDIATE ",
@@ -278,11 +278,6 @@ fn as_table(relation: &Relation) -> Option<Arc<Table>> {
         Relation::View(view) => Some(view.as_table()),
         _ => None,
     }
-}
-
-/// Puts an expression in parentheses. In pretty mode, an existing pair is not doubled.
-fn in_parentheses(text: &str, is_pretty: bool) -> String {
-    if is_pretty && is_wrapped(text) { text.to_owned() } else { format!("({text})") }
 }
 
 impl Table {

@@ -4,9 +4,7 @@ use cairn_sql_types::functions::{self, quote_ident};
 use cairn_sql_types::user::MARK;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId, aggregates, type_name};
 
-use super::index_definition::{
-    column_list, exclusion_definition, index_definition, is_wrapped, key, primary_definition,
-};
+use super::index_definition::{column_list, exclusion_definition, index_definition, key, primary_definition, shown};
 use super::names::{find_relation, relation_name, split_name};
 use super::{Answer, Call};
 use crate::check_text;
@@ -24,11 +22,7 @@ impl Call<'_> {
         Some(Ok(match name {
             "format_type" => self.format_type(),
             "pg_get_expr" => match self.args.first() {
-                Some(Datum::Text(text)) => {
-                    let text = self.shown_text(text);
-                    let is_pretty = self.boolean(2) && is_wrapped(&text);
-                    Datum::text(if is_pretty { &text[1..text.len() - 1] } else { &*text })
-                }
+                Some(Datum::Text(text)) => Datum::text(self.shown_text(&shown(text, self.boolean(2)))),
                 _ => Datum::Null,
             },
             "pg_get_indexdef" => text(self.index_definition().map(|text| self.shown_text(&text))),
@@ -323,20 +317,14 @@ fn visible(exists: bool) -> Datum {
     if exists { Datum::Bool(true) } else { Datum::Null }
 }
 
-/// Formats `CHECK (...)`. The stored expression has its own parentheses, which are not doubled in pretty mode.
 fn check_text_definition(expression: &str, pretty: bool) -> String {
-    let expression = expression.trim();
-    if pretty && is_wrapped(expression) { format!("CHECK {expression}") } else { format!("CHECK ({expression})") }
+    format!("CHECK ({})", shown(expression.trim(), pretty))
 }
 
 pub(crate) fn check_definition(check: &Check, pretty: bool) -> String {
-    let expression = check.expression.trim();
     let no_inherit = if check.no_inherit { " NO INHERIT" } else { "" };
     let not_valid = if check.not_valid { " NOT VALID" } else { "" };
-    match pretty && is_wrapped(expression) {
-        true => format!("CHECK {expression}{no_inherit}{not_valid}"),
-        false => format!("CHECK ({expression}){no_inherit}{not_valid}"),
-    }
+    check_text_definition(&check.expression, pretty) + no_inherit + not_valid
 }
 
 /// Formats a FOREIGN KEY constraint that refers to its target as `target_name`.

@@ -135,38 +135,7 @@ pub(crate) fn in_parentheses(expression: &str) -> String {
 
 /// Formats a stored expression. `pretty` removes redundant parentheses.
 pub(crate) fn shown(expression: &str, pretty: bool) -> String {
-    if !pretty {
-        return expression.to_owned();
-    }
-    let mut text = expression.trim();
-    while is_wrapped(text) {
-        text = text[1..text.len() - 1].trim();
-    }
-    without_cast_parentheses(text)
-}
-
-/// Rewrites `(name)::text` as `name::text`.
-fn without_cast_parentheses(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    let mut rest = text;
-    while let Some(open) = rest.find('(') {
-        let (before, group) = rest.split_at(open);
-        out.push_str(before);
-        let name = group[1..].find(|c: char| !(c.is_alphanumeric() || c == '_')).map(|end| &group[1..=end]);
-        let is_call = before.ends_with(|c: char| c.is_alphanumeric() || c == '_' || c == '"');
-        match name {
-            Some(name) if !name.is_empty() && !is_call && group[1 + name.len()..].starts_with(")::") => {
-                out.push_str(name);
-                rest = &group[name.len() + 2..];
-            }
-            _ => {
-                out.push('(');
-                rest = &group[1..];
-            }
-        }
-    }
-    out.push_str(rest);
-    out
+    if pretty { super::pretty::pretty(expression) } else { expression.to_owned() }
 }
 
 /// Returns whether the whole text is one function call.
@@ -177,7 +146,7 @@ fn is_call(text: &str) -> bool {
 }
 
 /// Returns whether one pair of parentheses encloses the whole text.
-pub(crate) fn is_wrapped(text: &str) -> bool {
+fn is_wrapped(text: &str) -> bool {
     let mut depth = 0usize;
     let mut quoted = None;
     for (at, character) in text.char_indices() {

@@ -10,6 +10,7 @@ mod index_property;
 mod names;
 mod object_address;
 pub mod partition;
+pub(crate) mod pretty;
 mod privilege;
 pub(crate) mod routine;
 mod session;

@@ -1,0 +1,20 @@
+-- The pretty form of a definition has only the parentheses that it needs.
+create table t (a int, b int, n numeric, s text, v varchar(9), j jsonb, f bool, l int[], ts timestamptz, g int default 1 + 2 * 3);
+alter table t add constraint c01 check (a > 0 and b > 0 or not f and a is null), add constraint c02 check ((a > 0 or b > 0) and not (f and a < 9));
+alter table t add constraint c03 check (a + b * 2 - (a - b) > (a + b) * 2 / (a * b)), add constraint c04 check (n > 0 and n + a < -1);
+alter table t add constraint c05 check (length(v) > 0 and v <> '(a)::b'), add constraint c06 check (a in (1, 2) and s like 'a%');
+alter table t add constraint c07 check ((j ->> 'a')::int > 0), add constraint c08 check ((a + b)::numeric > n and (a + b)::text <> s);
+alter table t add constraint c09 check (coalesce(a + 1, abs(a - b)) between 1 and 9), add constraint c10 check ((a is null) <> (b is null));
+alter table t add constraint c11 check (a + 1 is distinct from b and (a > b) is not true), add constraint c12 check (-(a + b) < -a);
+alter table t add constraint c13 check (l[a + 1] = any (l || b)), add constraint c14 check (s || 'a' || v <> '' and not not f);
+alter table t add constraint c15 check (f), add constraint c16 check (not a in (1, 2)) not valid;
+alter table t add constraint c17 check (ts at time zone 'UTC' > '2000-01-01' and extract(day from ts - ts) = 0);
+select conname, pg_get_constraintdef(oid, true) from pg_constraint where conrelid = 't'::regclass order by 1;
+select pg_get_expr(conbin, conrelid, true) from pg_constraint where conrelid = 't'::regclass and conname < 'c04' order by conname;
+select pg_get_expr(adbin, adrelid, true) from pg_attrdef where adrelid = 't'::regclass;
+create domain d as int check (value > 0 and value % 2 = 1);
+select pg_get_constraintdef(oid, true) from pg_constraint where contypid = 'd'::regtype;
+create index i on t ((a + b * 2), lower(s || v)) where a > 0 and (b > 0 or f);
+select pg_get_indexdef('i'::regclass, 0, true);
+create trigger g before update on t for each row when (old.a <> new.a and new.f) execute function suppress_redundant_updates_trigger();
+select pg_get_triggerdef(oid, true) from pg_trigger where tgrelid = 't'::regclass and not tgisinternal;
