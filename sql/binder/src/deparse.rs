@@ -383,7 +383,7 @@ fn not(negated: bool) -> &'static str {
 }
 
 /// Returns whether the call is the cast from its argument's type to `ty`.
-fn is_cast(function: &'static Function, args: &[Expr], ty: Type) -> bool {
+pub(crate) fn is_cast(function: &'static Function, args: &[Expr], ty: Type) -> bool {
     let [arg] = args else { return false };
     casts::find(arg.ty().id, ty.id).is_some_and(|cast| cast.function.is_some_and(|known| std::ptr::eq(known, function)))
 }

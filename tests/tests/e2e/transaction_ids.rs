@@ -106,6 +106,13 @@ fn xmin_is_refused_as_the_identity_of_a_transaction() {
         "select xmin from t intersect select xmin from t where id = 1",
         "select id from t order by xmin::text",
         "select max(xmin::text::bigint) from versions",
+        "select id from t where xmin::text::bigint >= 1000",
+        "select id from t where xmin::text::bigint between 1 and 1000.5",
+        "select id from t order by xmin::text::bigint::numeric",
+        "select id from (select id, xmin::text::bigint x from t) s where txid_current() - x < 10",
+        "select greatest(xmin::text::bigint, 5) from t",
+        "select sum(xmin::text::bigint) from t",
+        "select btrim(xmin::text)::bigint from t",
         "select id from t where xmin = '1000'",
         "execute p(1, 2)",
     ] {
@@ -120,4 +127,16 @@ fn xmin_is_refused_as_the_identity_of_a_transaction() {
         assert_eq!(client.ok(query).text(), "t", "{query}");
     }
     assert_eq!(client.ok("select count(*) from (select distinct id, xmin from t) s").text(), "2");
+}
+
+#[test]
+fn xmin_as_a_number_serves_optimistic_locking() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    client.ok("create table t (id int primary key, v int); insert into t values (1, 1)");
+    let version = client.ok("select xmin::text::bigint from t").value().to_owned();
+    assert_eq!(client.ok("select xmin from t").value(), version);
+    let update = format!("update t set v = v + 1 where id = 1 and xmin::text::bigint = {version} returning v");
+    assert_eq!(client.ok(&update).text(), "2");
+    assert_eq!(client.ok(&update).text(), "");
 }

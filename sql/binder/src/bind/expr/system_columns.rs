@@ -251,20 +251,26 @@ pub(crate) fn equality(left: Expr, right: Expr) -> Result<Expr, SqlError> {
     Ok(Expr::Call { function: resolved.operator.function, args, ty: Type::plain(TypeId::BOOL) })
 }
 
-/// Raises 0A000 for a cast of `xmin` to a number, as in `xmin::text::bigint`. Such queries compare the ages of rows,
-/// which a hash cannot provide.
+/// Raises 0A000 for a cast to a number of a function of `xmin`, whose later uses [`super::xmin`] cannot follow.
 pub(super) fn reject_numeric_xmin(value: &Expr, to: TypeId) -> Result<(), SqlError> {
-    if !matches!(to, TypeId::INT4 | TypeId::INT8 | TypeId::NUMERIC | TypeId::FLOAT8) {
+    if !super::xmin::is_number(to) {
         return Ok(());
     }
-    let mut value = value;
+    let (mut value, mut is_computed) = (value, false);
     loop {
         value = match value {
             Expr::ViaText(arg, _) | Expr::Relabel(arg, _) => arg,
             Expr::Call { function, .. } if std::ptr::eq(*function, &raw const row_address::VERSION) => {
-                return Err(SqlError::unsupported("casting xmin to a number"));
+                return if is_computed {
+                    Err(SqlError::unsupported("casting a function of xmin to a number"))
+                } else {
+                    Ok(())
+                };
             }
-            Expr::Call { args, .. } if args.len() == 1 => &args[0],
+            Expr::Call { args, .. } if args.len() == 1 => {
+                is_computed = true;
+                &args[0]
+            }
             _ => return Ok(()),
         };
     }

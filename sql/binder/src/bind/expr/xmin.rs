@@ -7,7 +7,7 @@
 //! |---|---|
 //! | Comparing two values whose rows agree on a unique key | Unchanged |
 //! | Comparing any other two values | 0A000 during execution, if they differ |
-//! | Grouping without a unique key of the row, sorting, searching by `xmin` alone | 0A000 |
+//! | Grouping without a unique key of the row, sorting, arithmetic, searching by `xmin` alone | 0A000 |
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use cairn_sql_types::kernel::{self, EvalContext, Function, Volatility};
 use cairn_sql_types::{Datum, SqlError, Type, TypeId};
 
 use crate::bind::Binder;
-use crate::deparse::operator_of;
+use crate::deparse::{is_cast, operator_of};
 use crate::tree::{
     Body, ConflictAction, Cte, CteId, Ddl, Distinct, Expr, FromItem, InsertSource, OnConflict, Query, ROW_ID_COLUMN,
     RelId, Select, SetKind, Statement, Target, Utility,
@@ -26,6 +26,7 @@ use crate::tree::{
 use crate::utility::CopySource;
 
 const COMPARING: &str = "comparing the xmin of different rows";
+const COMPUTING: &str = "computing with xmin";
 const GROUPING: &str = "grouping rows by xmin";
 const ORDERING: &str = "ordering rows by xmin";
 
@@ -113,6 +114,10 @@ impl Term {
 
 fn calls(expr: &Expr, wanted: &'static Function) -> bool {
     matches!(expr, Expr::Call { function, .. } if std::ptr::eq(*function, wanted))
+}
+
+pub(super) fn is_number(ty: TypeId) -> bool {
+    matches!(ty, TypeId::INT2 | TypeId::INT4 | TypeId::INT8 | TypeId::NUMERIC | TypeId::FLOAT4 | TypeId::FLOAT8)
 }
 
 fn equated(expr: &Expr) -> Option<[&Expr; 2]> {
@@ -285,6 +290,9 @@ impl<'a> Check<'a> {
                     self.check_keys(&args, &|_| true);
                 }
                 self.check_order(args.first().filter(|_| matches!(call.aggregate.name, "min" | "max")));
+                if matches!(args.first(), Some(Some(_))) && matches!(call.aggregate.name, "sum" | "avg") {
+                    self.refused = Some(COMPUTING);
+                }
                 self.list(&mut call.filter.iter_mut());
                 let collects = matches!(args.first(), Some(Some(_))) && call.ty.id.element().is_some();
                 self.named.push((Term::Aggregate(at), collects.then(Origin::default)));
@@ -429,7 +437,20 @@ impl<'a> Check<'a> {
             self.check_comparison(expr, &children);
             return None;
         }
-        match expr {
+        let is_numeric_xmin = |(arg, origin): (&Expr, &Option<Origin<'a>>)| origin.is_some() && is_number(arg.ty().id);
+        match &*expr {
+            Expr::Call { function, args, ty }
+                if is_number(ty.id) && args.iter().zip(&children).any(is_numeric_xmin) =>
+            {
+                if !is_cast(function, args, *ty) {
+                    self.refused = Some(COMPUTING);
+                }
+                children.swap_remove(0)
+            }
+            Expr::Extreme { args, .. } if args.iter().zip(&children).any(is_numeric_xmin) => {
+                self.refused = Some(ORDERING);
+                None
+            }
             Expr::Call { .. } | Expr::Row(..) => None,
             _ => children.into_iter().flatten().reduce(|_, _| Origin::default()),
         }
