@@ -350,14 +350,16 @@ impl FieldValues {
     }
 
     fn print_year(&self, year: i64, digits: u32, fill: bool, out: &mut String) {
+        // The calendar year decides on the room for a sign, even in an ISO year.
+        let sign = usize::from(self.shown_year(self.year) < 0);
         match digits {
             5 => write!(out, "{},{:03}", year / 1000, year % 1000).expect("writing to memory cannot fail"),
             4 => {
-                let width = if fill { 0 } else { 4 + usize::from(year < 0) };
+                let width = if fill { 0 } else { 4 + sign };
                 write!(out, "{year:0width$}").expect("writing to memory cannot fail");
             }
             _ => {
-                let width = if fill { 0 } else { digits as usize + usize::from(year < 0) };
+                let width = if fill || digits == 1 { 0 } else { digits as usize + sign };
                 write!(out, "{:0width$}", year % 10_i64.pow(digits)).expect("writing to memory cannot fail");
             }
         }

@@ -112,7 +112,6 @@ fn escape(lexer: &mut Lexer<'_>, out: &mut Vec<u8>) -> Result<(), SqlError> {
         b'n' => out.push(b'\n'),
         b'r' => out.push(b'\r'),
         b't' => out.push(b'\t'),
-        b'v' => out.push(11),
         b'0'..=b'7' => {
             lexer.at -= 1;
             out.push(radix_run(lexer, 8, 3) as u8);

@@ -6,10 +6,14 @@
 use std::ops::Range;
 
 use crate::error::{SqlError, SqlState};
+use crate::functions::text::{lower_letter, upper_letter};
 use crate::guard;
 
 use super::dissect::Parts;
 use super::parts::{Branch, Part, Preference, Quantifier, Shape};
+
+/// No later character has another case.
+const LAST_CASED_LETTER: char = '\u{1e943}';
 
 /// Options that change what a pattern means.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
@@ -136,9 +140,7 @@ pub(super) fn translate(pattern: &str, mut flags: Flags) -> Result<Translated, S
 
 fn header(flags: Flags) -> String {
     let mut header = String::from("(?");
-    // The option `i` folds all of Unicode. For ASCII alone, the translation writes out both cases of each letter.
-    let folds = flags.ignore_case && !flags.ascii;
-    for (set, letter) in [(!flags.stop_at_newline, 's'), (folds, 'i'), (flags.anchors_at_lines, 'm')] {
+    for (set, letter) in [(!flags.stop_at_newline, 's'), (flags.anchors_at_lines, 'm')] {
         if set {
             header.push(letter);
         }
@@ -200,10 +202,17 @@ impl Translation {
 
     /// Emits a literal character outside brackets.
     fn literal(&mut self, c: char) {
-        match self.flags.ascii && self.flags.ignore_case && c.is_ascii_alphabetic() {
-            true => self.out.extend(['[', c.to_ascii_lowercase(), c.to_ascii_uppercase(), ']']),
-            false => self.character(c),
+        match self.cases(c) {
+            Some([lower, upper]) => self.out.extend(['[', lower, upper, ']']),
+            None => self.character(c),
         }
+    }
+
+    /// Returns what a letter matches if case is ignored: its lower and its upper case. The option `i` of `regex-syntax`
+    /// would match more, such as a final sigma for a capital one.
+    fn cases(&self, c: char) -> Option<[char; 2]> {
+        let has_case = self.flags.ignore_case && (c.is_ascii() || !self.flags.ascii);
+        has_case.then(|| [lower_letter(c), upper_letter(c)]).filter(|cases| *cases != [c; 2])
     }
 
     /// Emits `\d`, `\s`, `\w` or a complement, inside or outside brackets.
@@ -579,20 +588,28 @@ impl Translation {
         }
         let low = self.bracket_character()?;
         let is_range = self.peek() == Some('-') && self.input.get(self.at + 1).is_some_and(|c| *c != ']');
-        self.character(low);
-        let mut high = low;
-        if is_range {
-            self.at += 1;
-            high = self.bracket_character()?;
-            if high < low {
-                return Err(invalid("invalid character range"));
+        if !is_range {
+            match self.cases(low) {
+                Some(cases) => self.out.extend(cases),
+                None => self.character(low),
             }
-            self.out.push('-');
-            self.character(high);
+            return Ok(());
         }
-        if self.flags.ascii && self.flags.ignore_case {
-            let letters = (low..=high.min('z')).filter(char::is_ascii_alphabetic);
-            self.out.extend(letters.flat_map(|c| [c.to_ascii_lowercase(), c.to_ascii_uppercase()]));
+        self.at += 1;
+        let high = self.bracket_character()?;
+        if high < low {
+            return Err(invalid("invalid character range"));
+        }
+        self.character(low);
+        self.out.push('-');
+        self.character(high);
+        if !self.flags.ignore_case {
+            return Ok(());
+        }
+        for c in low..=high.min(if self.flags.ascii { 'z' } else { LAST_CASED_LETTER }) {
+            guard::work(32);
+            let cases = self.cases(c).into_iter().flatten();
+            self.out.extend(cases.filter(|other| !(low..=high).contains(other)));
         }
         Ok(())
     }
@@ -625,6 +642,7 @@ impl Translation {
         let text: String = self.input[self.at + 2..].iter().take_while(|c| **c != ':').collect();
         let class = match text.as_str() {
             "lower" | "upper" if self.flags.ascii && self.flags.ignore_case => "[:alpha:]",
+            "lower" | "upper" if self.flags.ignore_case => "\\p{Alphabetic}",
             "alpha" if self.flags.ascii => "[:alpha:]",
             "alnum" if self.flags.ascii => "[:alnum:]",
             "lower" if self.flags.ascii => "[:lower:]",

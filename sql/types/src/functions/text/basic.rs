@@ -22,7 +22,7 @@ pub fn char_count(text: &str) -> i32 {
 }
 
 /// Returns the simple (one-character) upper-case mapping. `ß` has none and is unchanged.
-fn upper_letter(c: char) -> char {
+pub(crate) fn upper_letter(c: char) -> char {
     // Greek letters with an iota subscript have a simple mapping, but Rust's full mapping expands them to two
     // characters.
     match c {
@@ -38,7 +38,7 @@ fn upper_letter(c: char) -> char {
 }
 
 /// Returns the simple lower-case mapping, in which `İ` becomes a plain `i`.
-fn lower_letter(c: char) -> char {
+pub(crate) fn lower_letter(c: char) -> char {
     c.to_lowercase().next().unwrap_or(c)
 }
 

@@ -12,7 +12,7 @@ pub(super) mod slice;
 pub(crate) mod trigram;
 pub(super) mod unaccent;
 
-pub(crate) use basic::{lower, lower_by_ctype, translate, upper_by_ctype};
+pub(crate) use basic::{lower, lower_by_ctype, lower_letter, translate, upper_by_ctype, upper_letter};
 pub use quote::{quote_ident, quote_literal};
 
 /// The function tables of this module.
