@@ -128,16 +128,12 @@ async fn serve(
 ) -> Result<Stop, Error> {
     let engines = Engines::new(options);
     let planned = Planned::of(&options.config, location)?;
+    // The front end may have chosen another port, which SHOW must report.
+    let mut config = options.config.clone();
+    config.pg_listen = options.client_address.unwrap_or(config.pg_listen);
     let address = options.client_address.map(|address| address.to_string()).unwrap_or_default();
-    let opening = Instance::open(
-        options.config.clone(),
-        &engines,
-        location,
-        address,
-        planned.shards.clone(),
-        options.plugins.clone(),
-        resources,
-    );
+    let opening =
+        Instance::open(config, &engines, location, address, planned.shards.clone(), options.plugins.clone(), resources);
     let (instance, mut inputs) = match host {
         None => opening.await?,
         // A new shard may be waiting for its group.

@@ -8,6 +8,7 @@ use cairn_base::seam::Clock;
 use cairn_cluster::os::lower_thread_priority;
 use cairn_config::{self as config, Config};
 use cairn_sql_analytics::{Analytics, AnalyticsConfig, ColumnCacheLimits, Threads};
+use cairn_sql_session::settings::instance::shown_setting;
 use cairn_sql_session::{CoreConfig, EngineEntry};
 use cairn_storage::Registered;
 use cairn_txn::{History, Retention, ShardConfig};
@@ -76,6 +77,22 @@ pub(crate) fn analytics_budget(config: &Config) -> u64 {
     }
 }
 
+/// Returns the values of PostgreSQL's settings that have an equivalent in the configuration.
+fn shown_settings(config: &Config) -> Vec<(String, String)> {
+    let directory = std::path::absolute(&config.data_dir).ok().filter(|_| !config.memory).unwrap_or_default();
+    let sockets: Vec<_> = config.pg_socket_dirs.iter().map(|own| own.to_string_lossy()).collect();
+    vec![
+        shown_setting("checkpoint_timeout", config.checkpoint_seconds),
+        shown_setting("cluster_name", &config.cluster_name),
+        shown_setting("data_directory", directory.display()),
+        shown_setting("listen_addresses", config.pg_listen.ip()),
+        shown_setting("max_wal_size", config.checkpoint_log_bytes >> 20),
+        shown_setting("port", config.pg_listen.port()),
+        shown_setting("unix_socket_directories", sockets.join(", ")),
+        shown_setting("wal_segment_size", config.log_segment_bytes),
+    ]
+}
+
 pub(crate) fn core_config(config: &Config, engines: &[Registered], clock: &dyn Clock) -> CoreConfig {
     let entry = |registered: &Registered| EngineEntry { name: registered.name.into(), code: registered.code };
     CoreConfig {
@@ -89,6 +106,7 @@ pub(crate) fn core_config(config: &Config, engines: &[Registered], clock: &dyn C
             config.settings.clone(),
             cairn_sql_session::history_settings(retention(config)),
             vec![("cairn.instance_name".to_owned(), config.instance_name.clone())],
+            shown_settings(config),
         ]
         .concat(),
         files: config.opens_files(),

@@ -59,6 +59,9 @@ pub(crate) fn run(mut options: Options, dump: DumpOptions, linked: &[LinkedPlugi
         tracing::warn!("this build is unoptimized and several times slower; \"make build\" builds the release server");
     }
     listener::warn_if_open(&config);
+    for message in cairn_sql_session::settings::instance::without_effect(&config.settings) {
+        tracing::warn!("{message}");
+    }
     process::raise_file_limit();
     process::check_limits(config.vinyl_cache.saturating_add(config.vinyl_write_buffer))?;
     let (tcp, is_new_port) = client_port::bind(&config)?;

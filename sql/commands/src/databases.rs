@@ -435,6 +435,13 @@ fn alter_stored_defaults_future<'a>(
     })
 }
 
+/// Returns the notice for a default of a role or a database that has no effect.
+#[doc(hidden)]
+pub fn no_effect_notice(backend: &Backend, change: &DefaultsChange) -> Option<SqlError> {
+    let DefaultsChange::Set(name, Some(words)) = change else { return None };
+    backend.core.settings.clone().notice_for_stored(name, &assign::join_set_values(name, words).ok()?)
+}
+
 /// Executes ALTER SYSTEM. As in PostgreSQL, it also runs if transactions are read-only by default.
 pub async fn alter_system(
     backend: &mut Backend,

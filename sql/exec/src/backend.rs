@@ -203,6 +203,9 @@ impl Backend {
         activity.application.replace(settings.get("application_name")?);
         let who = compute_identity(&settings, &activity, &core.shared.borrow(), &core.config.owner);
         settings.set_internal(IS_SUPERUSER, who.is_superuser_setting());
+        if !who.identity.superuser {
+            settings.hide_paths();
+        }
         core.sessions.register(activity.clone());
         let memory = core.role_counters.open_session(MemoryOwner::Role(role), &info.user);
         let identity = core.shared.borrow().identity(role, database.oid);

@@ -3,6 +3,8 @@
 
 pub mod assign;
 mod image;
+#[doc(hidden)]
+pub mod instance;
 pub mod number;
 pub(crate) mod others;
 #[doc(hidden)]
@@ -176,6 +178,10 @@ impl Settings {
             bytes: 0,
         };
         for (name, value) in server {
+            if let Some(name) = instance::shown_name(name) {
+                settings.show(name, value);
+                continue;
+            }
             match definition(name).filter(|definition| definition.context == "postmaster") {
                 Some(definition) => {
                     let value = settings.check(definition, value)?;
@@ -367,6 +373,13 @@ impl Settings {
         let message = || format!("parameter \"{}\" has no effect in Cairn{reason}", definition.name);
         let is_changed = self.value_of(definition) != self.default_of(definition);
         is_changed.then(|| SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message()))
+    }
+
+    /// Returns the notice for a value that a role, a database or a routine stores, if it has no effect.
+    #[doc(hidden)]
+    pub fn notice_for_stored(mut self, name: &str, value: &str) -> Option<SqlError> {
+        self.set(name, Some(value), false).ok()?;
+        self.no_effect_notice(name)
     }
 
     /// Returns the canonical form of a value, or the default if `value` is `None`.

@@ -262,7 +262,12 @@ async fn dispatch_utility(
         Utility::Role(command) => roles::run_role_command(backend, command, deadline, client).await?,
         Utility::SetDefaults { database, role, change } => {
             audit::warn_without_log(&backend.audit, change, client);
-            databases::alter_stored_defaults(backend, database.as_deref(), role.as_deref(), change, deadline).await?
+            let (database, role) = (database.as_deref(), role.as_deref());
+            let tag = databases::alter_stored_defaults(backend, database, role, change, deadline).await?;
+            if let Some(notice) = databases::no_effect_notice(backend, change) {
+                client.notice(Severity::Notice, &notice);
+            }
+            tag
         }
         Utility::AlterSystem(change) => {
             audit::warn_without_log(&backend.audit, change, client);

@@ -99,3 +99,62 @@ fn a_revoke_without_effect_sends_a_warning() {
     }
     assert!(notices(&mut client, "revoke all on all functions in schema public from public").is_empty());
 }
+
+#[test]
+fn stored_settings_and_options_without_effect_are_reported() {
+    let server =
+        Server::start(&["settings.log_statement=ddl", "settings.shared_buffers=1GB", "settings.lock_timeout=9s"]);
+    let log = server.stderr();
+    let reported = |name: &str| log.contains(&format!("parameter \"{name}\" has no effect"));
+    assert_eq!(["log_statement", "shared_buffers", "lock_timeout"].map(reported), [true, true, false], "{log}");
+    let mut client = server.connect();
+    client.ok("create role app; create table t (id int primary key)");
+    for (text, subject) in [
+        ("alter role app set log_statement = 'all'", "parameter \"log_statement\""),
+        ("alter database postgres set work_mem = '1GB'", "parameter \"work_mem\""),
+        ("create function f() returns int set enable_seqscan = off return 1", "parameter \"enable_seqscan\""),
+        ("alter function f set work_mem = '1GB'", "parameter \"work_mem\""),
+        ("cluster t using t_pkey", "CLUSTER"),
+        ("cluster", "CLUSTER"),
+        ("explain (analyze, buffers, wal off) table t", "EXPLAIN option BUFFERS"),
+    ] {
+        let sent = notices(&mut client, text);
+        assert!(sent.len() == 1 && sent[0].starts_with(&format!("00000: {subject} has no effect")), "{text}: {sent:?}");
+    }
+    for text in ["alter role app set lock_timeout = 5", "alter role app reset log_statement", "select f()"] {
+        assert_eq!(notices(&mut client, text), [""; 0], "{text}");
+    }
+}
+
+#[test]
+fn explain_omits_the_times_that_are_switched_off() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    client.ok("prepare p as select 1");
+    for statement in ["select 1", "execute p"] {
+        let mut explain = |options: &str| client.ok(&format!("/* why */ explain ({options}) {statement}")).text();
+        let plain = explain("analyze, costs off, timing off, summary off");
+        assert_eq!(plain, "Result  (actual rows=1 loops=1);Executor: short");
+        assert!(!explain("analyze, timing off, summary off, format json").contains("Time"));
+        assert!(explain("analyze, timing off").contains("Execution Time"));
+        assert!(explain("summary").contains("Planning Time"));
+    }
+}
+
+#[test]
+fn settings_of_the_instance_show_its_configuration() {
+    for sharding in ["instance.shard_per_core=off", "instance.shard_per_core=on"] {
+        let server = Server::start(&["instance.cores=2", sharding, "instance.checkpoint.log_bytes=256M"]);
+        let mut client = server.connect();
+        client.ok("create user ann; create table t (id int primary key) distributed by (id)");
+        let (port, directory) = (server.port().to_string(), server.data().display().to_string());
+        for (name, value) in
+            [("port", &*port), ("data_directory", &directory), ("checkpoint_timeout", "1h"), ("max_wal_size", "256MB")]
+        {
+            client.ok("select from t where id = 1; select from t where id = 2");
+            assert_eq!(client.ok(&format!("show {name}")).value(), value);
+        }
+        let mut ann = Client::connect_as(server.port(), "ann", "postgres").expect("a login");
+        assert_eq!(ann.ok("select setting from pg_settings where name = 'data_directory'").value(), "");
+    }
+}

@@ -81,7 +81,7 @@ pub(crate) use self::query::target::output_name;
 pub use self::routine::aggregate::collects_values;
 pub(crate) use self::routine::body::parse_routine_comment;
 pub use self::routine::body::{missing_result_error, routine_statement_text};
-pub(crate) use self::routine::result::row_fields;
+pub(crate) use self::routine::result::{row_fields, scalar_fields};
 
 /// Binds statements against one catalog snapshot, and holds the state of the statement being bound.
 pub struct Binder<'a> {
@@ -97,6 +97,8 @@ pub struct Binder<'a> {
     stack: StackGuard,
     /// The number of references to views so far, including those inside views.
     view_references: usize,
+    /// The first view of a user that the statement has expanded.
+    first_view: Option<Arc<str>>,
     /// The text being bound.
     source: Arc<str>,
     clause: Clause,
@@ -131,6 +133,8 @@ pub struct Binder<'a> {
     view_reads: Vec<ViewRead>,
     /// While `view_edits` is set, the meaning of each name in the text.
     references: references::References,
+    /// The scalar subqueries of the select-list entries that are being bound.
+    subquery_names: Vec<query::target::SubqueryName>,
     /// While a view is being expanded, the relations that its names referred to when it was defined.
     view_bindings: Option<Arc<[ViewRead]>>,
     /// The PL/pgSQL variables in scope.
@@ -205,6 +209,7 @@ impl<'a> Binder<'a> {
             notices: Vec::new(),
             stack: StackGuard::new(),
             view_references: 0,
+            first_view: None,
             source: Arc::from(""),
             clause: Clause::Targets,
             folding: true,
@@ -223,6 +228,7 @@ impl<'a> Binder<'a> {
             view_edits: None,
             view_reads: Vec::new(),
             references: references::References::default(),
+            subquery_names: Vec::new(),
             view_bindings: None,
             variables: None,
             routines: routine::RoutineState::default(),
@@ -268,6 +274,7 @@ impl<'a> Binder<'a> {
             expr::xmin::check_uses(self, &mut tree)?;
         }
         self.check_temporary_actions(&tree)?;
+        from::view::check_restriction(self, &tree)?;
         self.flags.staged = self.flags.locking && tree.has_stages();
         let params = self
             .params

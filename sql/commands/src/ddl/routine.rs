@@ -21,6 +21,10 @@ impl DdlContext<'_> {
             RoutineDdl::Put { routine, tag } => {
                 let mut routine = Routine::clone(routine);
                 check_config(&mut routine.config)?;
+                let known = self.catalog().routine(routine.oid()).map(|old| old.config.clone()).unwrap_or_default();
+                for (name, value) in routine.config.iter().filter(|setting| !known.contains(setting)) {
+                    self.notices.extend(Settings::new(&[])?.notice_for_stored(name, value));
+                }
                 if routine.oid == 0 {
                     routine.oid = self.edit.new_oid().map_err(stop_from_catalog_error)?.0;
                 }

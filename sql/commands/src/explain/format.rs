@@ -29,8 +29,14 @@ pub(crate) struct Report {
     pub(crate) details: Vec<String>,
     /// Whether estimates are shown.
     pub(crate) costs: bool,
-    /// The milliseconds of planning and of execution, for ANALYZE.
-    pub(crate) times: Option<(f64, f64)>,
+    /// Whether the nodes show their times.
+    pub(crate) timing: bool,
+    /// Whether the total times are shown. By default, ANALYZE shows them.
+    pub(crate) summary: Option<bool>,
+    /// The milliseconds of planning.
+    pub(crate) planning: f64,
+    /// The milliseconds of execution, for ANALYZE.
+    pub(crate) execution: Option<f64>,
 }
 
 impl Report {
@@ -60,7 +66,9 @@ impl Report {
             lines.push(if figures.is_empty() { text } else { format!("{text}  {}", figures.join(" ")) });
         }
         lines.extend_from_slice(&self.details);
-        lines.extend(self.times.map(|(_, millis)| format!("Execution Time: {millis:.3} ms")));
+        lines.extend((self.summary == Some(true)).then(|| format!("Planning Time: {:.3} ms", self.planning)));
+        let execution = self.execution.filter(|_| self.summary != Some(false));
+        lines.extend(execution.map(|millis| format!("Execution Time: {millis:.3} ms")));
         lines
     }
 
@@ -70,6 +78,7 @@ impl Report {
         });
         let actual = node.actual.map(|Measurement { loops, rows, first_ms, total_ms }| match loops {
             0 => "(never executed)".to_owned(),
+            _ if !self.timing => format!("(actual rows={rows} loops={loops})"),
             _ => format!("(actual time={first_ms:.3}..{total_ms:.3} rows={rows} loops={loops})"),
         });
         estimate.into_iter().chain(actual).collect()
@@ -79,10 +88,11 @@ impl Report {
         let mut query = vec![("Plan", self.node(&self.tree.root, None))];
         query.extend((!self.details.is_empty()).then(|| ("Details", list(&self.details))));
         query.extend(self.tree.summary.iter().map(|(label, value)| (*label, text(value))));
-        if let Some((planning, execution)) = self.times {
-            query.push(("Planning Time", Value::Decimal(planning)));
+        let has_summary = self.summary.unwrap_or(self.execution.is_some());
+        query.extend(has_summary.then_some(("Planning Time", Value::Decimal(self.planning))));
+        if let Some(execution) = self.execution {
             query.push(("Triggers", Value::List(Vec::new())));
-            query.push(("Execution Time", Value::Decimal(execution)));
+            query.extend(has_summary.then_some(("Execution Time", Value::Decimal(execution))));
         }
         Value::Object(query)
     }
@@ -105,8 +115,10 @@ impl Report {
             Property::List(items) => (!items.is_empty()).then(|| (*label, list(items))),
         }));
         if let Some(actual) = node.actual {
-            properties.push(("Actual Startup Time", Value::Decimal(actual.first_ms)));
-            properties.push(("Actual Total Time", Value::Decimal(actual.total_ms)));
+            if self.timing {
+                properties.push(("Actual Startup Time", Value::Decimal(actual.first_ms)));
+                properties.push(("Actual Total Time", Value::Decimal(actual.total_ms)));
+            }
             properties.push(("Actual Rows", Value::Integer(actual.rows as i64)));
             properties.push(("Actual Loops", Value::Integer(actual.loops as i64)));
         }

@@ -13,7 +13,7 @@ use cairn_sql_binder::remote::explained_text;
 use cairn_sql_binder::tree::{OutputColumn, Statement};
 use cairn_sql_binder::utility::Utility;
 use cairn_sql_exec::backend::Backend;
-use cairn_sql_exec::client::{Client, Formats, NullClient};
+use cairn_sql_exec::client::{Client, Formats, NullClient, Severity};
 use cairn_sql_exec::client_ref::ClientRef;
 use cairn_sql_exec::command_name::command_name;
 use cairn_sql_exec::execute::modify;
@@ -27,8 +27,9 @@ use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::variants;
 use cairn_sql_exec::transaction::locks;
 use cairn_sql_exec::transaction::partition_locks::lock_before_distributed_snapshot;
+use cairn_sql_parser::grammar::{ExplainOptions, parse_explain_options};
 use cairn_sql_short::ShortPlan;
-use cairn_sql_types::{Datum, SqlError};
+use cairn_sql_types::{Datum, SqlError, SqlState};
 
 use crate::explain::format::Report;
 
@@ -101,8 +102,13 @@ fn run_explain_future<'a>(
             add_estimates(&mut tree.root, backend, &inner, params);
         }
         resolve_type_names(&mut tree.root, backend);
-        let lines =
-            Report { tree, details, costs: *costs, times: analyze.then_some((planning, millis)) }.format(*format);
+        let ExplainOptions { timing, summary, ineffective, .. } = parse_explain_options(prepared.text_as_bound())?;
+        for option in ineffective {
+            let message = format!("EXPLAIN option {option} has no effect in Cairn");
+            client.notice(Severity::Notice, &SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+        }
+        let execution = analyze.then_some(millis);
+        let lines = Report { tree, details, costs: *costs, timing, summary, planning, execution }.format(*format);
         let rows: Vec<Vec<Datum>> = lines.iter().map(|line| vec![Datum::text(backend.with_type_names(line))]).collect();
         let columns: Vec<OutputColumn> = prepared.columns().unwrap_or(&[]).to_vec();
         sinks::send_utility_rows(backend, &columns, &rows, options, client)?;

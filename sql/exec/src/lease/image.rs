@@ -17,8 +17,10 @@ use crate::core::replica_sets::Topology;
 use crate::core::{Core, CoreConfig};
 use crate::lease::cache::Published;
 
-/// The one setting of the configuration that a coordinator does not take from the catalog leader.
-const INSTANCE_NAME: &str = "cairn.instance_name";
+/// Returns whether a setting describes its instance, so that a coordinator does not take it from the catalog leader.
+fn is_of_instance(name: &str) -> bool {
+    name == "cairn.instance_name" || crate::settings::instance::shown_name(name).is_some()
+}
 
 /// The part of the catalog leader's configuration that gives statements the same meaning on every instance.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -33,8 +35,8 @@ impl Profile {
     /// Returns the configuration of a coordinator, given that of its instance.
     pub fn apply_to(&self, mut own: CoreConfig) -> CoreConfig {
         let Self { tier, database, owner, mut settings } = self.clone();
-        settings.retain(|(name, _)| name != INSTANCE_NAME);
-        settings.extend(own.settings.drain(..).filter(|(name, _)| name == INSTANCE_NAME));
+        settings.retain(|(name, _)| !is_of_instance(name));
+        settings.extend(own.settings.drain(..).filter(|(name, _)| is_of_instance(name)));
         CoreConfig { tier, database, owner, settings, far_tiers: Vec::new(), ..own }
     }
 }
@@ -105,7 +107,9 @@ impl CatalogImage {
             let definitions = read_rows(core, |shard, txn| Definitions::read(shard, txn, &catalog))?;
             databases.insert(catalog.home.database.0, definitions);
         }
-        let CoreConfig { tier, database, owner, settings, .. } = core.config.clone();
+        let CoreConfig { tier, database, owner, mut settings, .. } = core.config.clone();
+        // An earlier release would refuse the keys of such settings.
+        settings.retain(|(name, _)| !is_of_instance(name));
         let tiers = topology.tiers.iter().cloned();
         let globals = Globals {
             profile: Profile { tier, database, owner, settings },

@@ -6,13 +6,14 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use crate::settings::table::definition;
 
 /// Settings that affect name resolution or the result of DDL.
-const BINDING: [&str; 6] = [
+const BINDING: [&str; 7] = [
     "search_path",
     "role",
     "row_security",
     "session_authorization",
     "default_table_access_method",
     "check_function_bodies",
+    "restrict_nonsystem_relation_kind",
 ];
 
 /// Settings that affect how literals are parsed and how constants are converted to text.

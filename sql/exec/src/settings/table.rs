@@ -126,6 +126,15 @@ static DEFINITIONS: &[Definition] = &[
         Kind::Fixed,
         "Shows the time limit for client authentication (instance.pg.authentication_timeout).",
     ),
+    in_category(
+        "Client Connection Defaults / Statement Behavior",
+        setting(
+            "restrict_nonsystem_relation_kind",
+            "",
+            Kind::Checked(value::check_relation_kinds),
+            "Prohibits access to non-system relations of specified kinds.",
+        ),
+    ),
     setting("bytea_output", "hex", Kind::Enum(&["hex", "escape"]), "Sets the output format for bytea."),
     setting("cairn.approximate_search", "off", Kind::Bool, "Lets vector indexes miss some of the nearest rows."),
     superuser_only(setting(

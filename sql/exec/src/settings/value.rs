@@ -56,6 +56,20 @@ pub fn parse_duration_ms(text: &str) -> Result<u64, SqlError> {
     Ok(ms as u64)
 }
 
+/// Validates `restrict_nonsystem_relation_kind`. The binder compares it with the canonical forms.
+pub(crate) fn check_relation_kinds(text: &str) -> Result<String, SqlError> {
+    const KINDS: [&str; 2] = ["view", "foreign-table"];
+    let lower = text.to_ascii_lowercase();
+    let words = lower.split(',').map(|word| word.trim().trim_matches('"')).filter(|_| !text.trim().is_empty());
+    let words: Vec<&str> = words.collect();
+    match words.iter().find(|word| !KINDS.contains(word)) {
+        Some(word) => {
+            Err(invalid("restrict_nonsystem_relation_kind", text).detail(format!("Unrecognized key word: \"{word}\".")))
+        }
+        None => Ok(Vec::from_iter(KINDS.into_iter().filter(|kind| words.contains(kind))).join(", ")),
+    }
+}
+
 /// Formats milliseconds in the largest unit that gives a whole number, as SHOW does.
 pub(crate) fn show_duration_ms(ms: u64) -> String {
     let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "min"), (1_000, "s"), (1, "ms")];

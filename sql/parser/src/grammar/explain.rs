@@ -9,11 +9,39 @@ use crate::ast::ddl::Utility;
 use crate::lexer::token::Pos;
 use crate::utility::ExplainFormat;
 
+/// All options of EXPLAIN. [`Utility::Explain`] has only the first four.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct ExplainOptions {
+    analyze: bool,
+    verbose: bool,
+    costs: bool,
+    format: ExplainFormat,
+    /// Whether each node shows its times.
+    pub timing: bool,
+    /// SUMMARY, if it is written.
+    pub summary: Option<bool>,
+    /// The options that are on and have no effect.
+    pub ineffective: Vec<String>,
+}
+
+/// Parses the options in the text of an EXPLAIN statement.
+#[doc(hidden)]
+pub fn parse_explain_options(text: &str) -> Result<ExplainOptions, SqlError> {
+    options(&mut Parser::new(text)?)
+}
+
 /// `EXPLAIN [ANALYZE] [VERBOSE] statement`, `EXPLAIN (options) statement`
 pub(super) fn explain(p: &mut Parser<'_>) -> Parsed<Utility> {
+    let ExplainOptions { analyze, verbose, costs, format, .. } = options(p)?;
+    Ok(Utility::Explain { analyze, verbose, format, costs, statement: Box::new(statement(p)?) })
+}
+
+fn options(p: &mut Parser<'_>) -> Parsed<ExplainOptions> {
     p.skip(1);
     let (mut analyze, mut verbose, mut costs) = (false, false, true);
     let (mut format, mut needs_analyze) = (ExplainFormat::Text, None);
+    let (mut timing, mut summary, mut ineffective) = (true, None, Vec::new());
     if p.is('(') && !starts_query(p, 1) && !p.is_ahead(1, '(') {
         let options = p.parenthesized(|p| {
             let pos = p.pos();
@@ -44,9 +72,13 @@ pub(super) fn explain(p: &mut Parser<'_>) -> Parsed<Utility> {
                 "analyze" => analyze = on,
                 "verbose" => verbose = on,
                 "costs" => costs = on,
-                "timing" | "wal" => needs_analyze = on.then(|| name.to_ascii_uppercase()).or(needs_analyze),
-                "summary" | "buffers" | "settings" => {}
+                "timing" => timing = on,
+                "summary" => summary = Some(on),
+                "wal" | "buffers" | "settings" => ineffective.extend(on.then(|| name.to_ascii_uppercase())),
                 name => return Err(refused(format!("unrecognized EXPLAIN option \"{name}\""), Some(pos))),
+            }
+            if on && matches!(&*name, "timing" | "wal") {
+                needs_analyze = Some(name.to_ascii_uppercase());
             }
         }
     } else {
@@ -57,8 +89,7 @@ pub(super) fn explain(p: &mut Parser<'_>) -> Parsed<Utility> {
         let message = format!("EXPLAIN option {option} requires ANALYZE");
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
-    let statement = Box::new(statement(p)?);
-    Ok(Utility::Explain { analyze, verbose, format, costs, statement })
+    Ok(ExplainOptions { analyze, verbose, costs, format, timing, summary, ineffective })
 }
 
 pub(super) fn explain_value(p: &mut Parser<'_>) -> Parsed<String> {

@@ -119,6 +119,9 @@ pub fn operator_span(text: &str, operator: Pos) -> Option<(Pos, Pos)> {
     parser.sought_operator.1
 }
 
+#[doc(hidden)]
+pub use explain::{ExplainOptions, parse_explain_options};
+
 /// Parses a text that consists of one expression, such as a stored default or check constraint.
 pub fn parse_expression(text: &str) -> Result<Expr, SqlError> {
     let mut parser = Parser::new(text)?;

@@ -76,6 +76,7 @@ pub(super) fn bind_cluster(
     table: Option<&ObjectName>,
     index: Option<&Name>,
 ) -> Result<Ddl, SqlError> {
+    binder.notice("CLUSTER has no effect in Cairn on the order of rows");
     let Some(name) = table else { return Ok(Ddl::Maintained { tag: "CLUSTER", alone: Some("CLUSTER") }) };
     let table = match maintenance_target(binder, name)? {
         Relation::Table(table) => table.clone(),

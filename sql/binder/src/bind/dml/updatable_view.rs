@@ -143,7 +143,10 @@ fn expand_view(
     };
     let (table, rel, mut through) = match view.has_instead_trigger(event) {
         true => expand_trigger_view(binder, view, event)?,
-        false => binder.in_view(view, |binder| expand_updatable_view(binder, view, verb, checked))?,
+        false => {
+            crate::bind::from::view::record_expansion(binder, view);
+            binder.in_view(view, |binder| expand_updatable_view(binder, view, verb, checked))?
+        }
     };
     let columns = through.columns.iter().map(ViewColumn::plain).collect();
     through.access.add_view(binder, Relation::View(view.clone()), columns);

@@ -15,7 +15,7 @@ use cairn_sql_types::kernel::{Aggregate, Function};
 use cairn_sql_types::{SqlError, Type, TypeId, aggregates, operators, resolve};
 
 use super::collation::{CollationState, common_collation, expr_collation, indeterminate_collation, is_collatable};
-use crate::bind::{Binder, row_fields};
+use crate::bind::{Binder, scalar_fields};
 use crate::tree::Expr;
 
 /// Returns the locale that sorts these operands, or `None` for byte order.
@@ -60,7 +60,7 @@ fn has_collated_field(binder: &Binder<'_>, value: &Expr) -> bool {
     match value {
         _ if !ty.id.is_record() => false,
         Expr::Row(fields, _) => fields.iter().any(is_collated),
-        _ => row_fields(binder, ty).into_iter().flatten().flatten().any(|field| is_collated(&Expr::Element(field.ty))),
+        _ => scalar_fields(binder, ty).into_iter().any(|field| is_collated(&Expr::Element(field))),
     }
 }
 

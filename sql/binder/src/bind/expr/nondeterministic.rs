@@ -7,7 +7,7 @@ use cairn_sql_types::kernel::Function;
 use cairn_sql_types::{SqlError, Type, TypeId, operators, resolve};
 
 use super::collation::{common_collation, is_collatable};
-use crate::bind::{Binder, row_fields};
+use crate::bind::{Binder, scalar_fields};
 use crate::tree::Expr;
 
 /// Returns the locale under which these operands are equal, or `None` if their bytes decide.
@@ -21,7 +21,7 @@ pub(crate) fn equality_locale(binder: &Binder<'_>, operands: &[Expr]) -> Result<
             _ if ty.id == TypeId::CITEXT => return Ok(None),
             _ if !ty.id.is_record() => continue,
             Expr::Row(fields, _) => fields.clone(),
-            _ => row_fields(binder, ty).into_iter().flatten().flatten().map(|field| Expr::Element(field.ty)).collect(),
+            _ => scalar_fields(binder, ty).into_iter().map(Expr::Element).collect(),
         };
         fields.chunks(1).try_for_each(|field| reject(binder, field, "comparing composite values"))?;
     }

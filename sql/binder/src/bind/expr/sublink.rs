@@ -26,6 +26,7 @@ pub(super) fn bind_exists(binder: &mut Binder<'_>, query: &ast::Query) -> Result
 pub(super) fn bind_scalar_subquery(binder: &mut Binder<'_>, query: &ast::Query, pos: Pos) -> Result<Expr, SqlError> {
     let subquery = bind_sublink_query(binder, query)?;
     let ty = single_column(&subquery, pos)?;
+    binder.subquery_names.push((std::ptr::from_ref(query).addr(), subquery.query.columns[0].name.clone()));
     Ok(Expr::Scalar(Box::new(subquery), ty))
 }
 

@@ -90,6 +90,32 @@ pub(super) fn bind_view_dependency(
     Ok((item, scope))
 }
 
+/// Records that a statement reads a view, or writes through it.
+pub(crate) fn record_expansion(binder: &mut Binder<'_>, view: &View) {
+    if binder.first_view.is_none() && view.oid >= cairn_sql_catalog::schema::Oid::FIRST_USER {
+        binder.first_view = Some(view.name.clone());
+    }
+}
+
+/// Raises 55000 if a statement would run a view's query although `restrict_nonsystem_relation_kind` forbids it.
+pub(crate) fn check_restriction(binder: &mut Binder<'_>, statement: &crate::tree::Statement) -> Result<(), SqlError> {
+    use crate::tree::{Ddl, Statement, Utility};
+    let Some(view) = binder.first_view.take() else { return Ok(()) };
+    let runs_query = match statement {
+        Statement::Ddl(ddl) => {
+            matches!(**ddl, Ddl::CreateTableAs { query: Some(_), .. } | Ddl::Refresh { query: Some(_), .. })
+        }
+        Statement::Utility(utility) => !matches!(**utility, Utility::LockTable { .. }),
+        _ => true,
+    };
+    let has_value = |value: &&str| binder.context.host.has_setting("restrict_nonsystem_relation_kind", value);
+    if !runs_query || binder.is_unchecked() || !["view", "view, foreign-table"].iter().any(has_value) {
+        return Ok(());
+    }
+    let message = format!("access to non-system view \"{view}\" is restricted");
+    Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
+}
+
 /// Binds a view's query, with no enclosing query visible.
 pub(crate) fn bind_view_query(binder: &mut Binder<'_>, view: &View) -> Result<Query, SqlError> {
     let (text, reads) = match &view.source {
@@ -122,6 +148,7 @@ pub(crate) fn bind_view_item(
     /// Bounds the planner's work, which cannot be interrupted.
     const VIEW_REFERENCES_MAX: usize = 4096;
     binder.view_references += 1;
+    record_expansion(binder, view);
     if binder.view_references > VIEW_REFERENCES_MAX {
         return Err(cairn_sql_parser::stack::too_complex());
     }

@@ -47,13 +47,15 @@ pub(crate) fn bind_targets(
             targets.extend(columns.into_iter().map(column));
             continue;
         }
+        let known_names = binder.subquery_names.len();
         let placed = bind_expr(binder, &target.expr)?;
         let source = source_of(binder, &placed.expr);
         let expr = if mode.keep_unknown { placed.expr } else { resolve_unknown(binder, placed)? };
         let name: Arc<str> = match &target.alias {
             Some(alias) => Arc::from(&*alias.text),
-            None => Arc::from(output_name(&target.expr)),
+            None => Arc::from(bound_name(&target.expr, &binder.subquery_names)),
         };
+        binder.subquery_names.truncate(known_names);
         crate::bind::stored_text::preserve_output_name(binder, target, &name);
         targets.push(TargetEntry { expr, name, source, hidden: false, pos });
     }
@@ -185,24 +187,32 @@ pub(crate) fn source_of(binder: &Binder<'_>, expr: &Expr) -> Option<(Oid, i16)> 
 
 /// Returns the default name of an output column, like PostgreSQL's `FigureColname`.
 pub(crate) fn output_name(syntax: &ast::Expr) -> String {
-    figure_name(syntax).map_or_else(|| "?column?".to_owned(), |(name, _)| name)
+    bound_name(syntax, &[])
+}
+
+/// The address of a scalar subquery's syntax, and the name of its column.
+pub(crate) type SubqueryName = (usize, Arc<str>);
+
+/// Like [`output_name`], for an expression whose subqueries have been bound. Only then is the name of `*` known.
+fn bound_name(syntax: &ast::Expr, subqueries: &[SubqueryName]) -> String {
+    figure_name(syntax, subqueries).map_or_else(|| "?column?".to_owned(), |(name, _)| name)
 }
 
 /// Returns a column name and whether it is strong. The type name of an enclosing cast replaces a weak name.
-fn figure_name(syntax: &ast::Expr) -> Option<(String, bool)> {
+fn figure_name(syntax: &ast::Expr, subqueries: &[SubqueryName]) -> Option<(String, bool)> {
     let strong = |name: &str| Some((name.to_owned(), true));
     match &syntax.kind {
         ExprKind::Column(parts) | ExprKind::Star(parts) => strong(&parts.last()?.text),
         ExprKind::Field(_, Some(name)) => strong(&name.text),
-        ExprKind::Subscript(arg, _) | ExprKind::Collate(arg, _) => figure_name(arg),
+        ExprKind::Subscript(arg, _) | ExprKind::Collate(arg, _) => figure_name(arg, subqueries),
         ExprKind::Call(call) if call.name.last() == "IS JSON" => None,
         ExprKind::Call(call) => strong(call.name.last()),
         ExprKind::AtTimeZone(..) => strong("timezone"),
-        ExprKind::Cast(arg, ty) => match figure_name(arg) {
+        ExprKind::Cast(arg, ty) => match figure_name(arg, subqueries) {
             Some((name, true)) => strong(&name),
             _ => Some((ty.name.last().to_owned(), false)),
         },
-        ExprKind::Case { otherwise, .. } => match otherwise.as_deref().and_then(figure_name) {
+        ExprKind::Case { otherwise, .. } => match otherwise.as_deref().and_then(|arg| figure_name(arg, subqueries)) {
             Some((name, true)) => strong(&name),
             _ => Some(("case".to_owned(), false)),
         },
@@ -215,6 +225,12 @@ fn figure_name(syntax: &ast::Expr) -> Option<(String, bool)> {
         ExprKind::Exists(_) => strong("exists"),
         ExprKind::Grouping(_) => strong("grouping"),
         ExprKind::Keyword(word, _) => strong(word),
+        ExprKind::Scalar(query)
+            if let Some((_, name)) =
+                subqueries.iter().rfind(|own| own.0 == std::ptr::from_ref::<ast::Query>(query).addr()) =>
+        {
+            strong(name)
+        }
         ExprKind::Scalar(query) => match &query.body {
             ast::Body::Select(select) => {
                 let target = select.targets.first()?;

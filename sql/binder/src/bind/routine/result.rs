@@ -66,6 +66,21 @@ pub(super) fn output_fields(binder: &Binder<'_>, routine: &Routine) -> Result<Ve
     Ok(fields)
 }
 
+/// Returns the types of a row type's fields at any depth, except for rows and their arrays. Each row type is visited
+/// once, because it can be reached along exponentially many paths.
+pub(crate) fn scalar_fields(binder: &Binder<'_>, row: Type) -> Vec<Type> {
+    let (mut pending, mut seen, mut found) = (vec![row], std::collections::HashSet::new(), Vec::new());
+    while let Some(row) = pending.pop() {
+        for field in row_fields(binder, row).into_iter().flatten().flatten() {
+            match field.ty.id.element().map_or(field.ty, Type::plain) {
+                own if own.id.is_record() => pending.extend(seen.insert((own.id, own.modifier)).then_some(own)),
+                _ => found.push(field.ty),
+            }
+        }
+    }
+    found
+}
+
 /// Returns the fields of a row type. Returns `None` for an anonymous record and for other types.
 pub(crate) fn row_fields(binder: &Binder<'_>, ty: Type) -> Result<Option<Vec<Attribute>>, SqlError> {
     if ty.id != TypeId::RECORD {

@@ -1,0 +1,26 @@
+-- restrict_nonsystem_relation_kind keeps a session from running the queries of users' views.
+create table t (id int primary key);
+create view v as table t;
+create function f() returns bigint language plpgsql as 'begin return (select count(*) from v); end';
+create function g() returns bigint language sql stable as 'select count(*) from v';
+prepare p as table v;
+select f(), g(), count(*) from v;
+set restrict_nonsystem_relation_kind = 'table';
+set restrict_nonsystem_relation_kind = 'view, foreign-table';
+table v;
+select count(*) from t where exists (table v);
+insert into v values (1);
+delete from v;
+copy (table v) to stdout;
+create table copied as table v;
+explain table v;
+select g();
+create view above as table v;
+alter table t add x int;
+begin;
+lock above;
+commit;
+select count(*) from pg_views where viewname in ('v', 'above') and schemaname = current_schema;
+set restrict_nonsystem_relation_kind = 'foreign-table';
+select count(*) from above;
+reset restrict_nonsystem_relation_kind;
