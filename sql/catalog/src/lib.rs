@@ -136,3 +136,5 @@ pub use schema::Oid;
 pub use snapshot::Catalog;
 pub use temporary::Temporary;
 pub use user_types::has_row_type;
+#[doc(hidden)]
+pub use user_types::nested_types;

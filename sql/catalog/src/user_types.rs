@@ -8,7 +8,7 @@ use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::ty::Collated;
 use cairn_sql_types::user::{Attribute, Form, Label, Labels, MARK, UserKind, UserType, with_names};
 use cairn_sql_types::{Type, TypeId};
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::schema::{Column, Oid, Relation, Table};
 use crate::snapshot::Catalog;
@@ -106,25 +106,16 @@ impl Catalog {
 
     /// Returns whether a value of type `outer` can contain one of type `inner`.
     pub fn holds(&self, outer: TypeId, inner: TypeId) -> bool {
-        let (mut pending, mut seen) = (vec![outer], Vec::new());
-        while let Some(next) = pending.pop().map(|ty| ty.element().unwrap_or(ty)) {
-            if next == inner {
-                return true;
-            } else if let Some(ty) = self.user_type(next).filter(|_| !seen.contains(&next)) {
-                seen.push(next);
-                pending.extend(ty.attributes().unwrap_or_default().iter().map(|own| own.ty.id));
-                pending.extend(ty.domain().map(|domain| domain.base.id));
-            }
-        }
-        false
+        nested_types(self, [outer]).any(|ty| ty == inner)
     }
 
     /// Returns the first table column whose values can contain this type.
     pub fn holder_of(&self, ty: TypeId) -> Option<(&Arc<Table>, &Column)> {
         let holding = |table| {
             let table: &Arc<Table> = table;
-            let column = table.live_columns().map(|(_, column)| column).find(|column| self.holds(column.ty.id, ty))?;
-            Some((table, column))
+            let columns = || table.live_columns().map(|(_, column)| column);
+            nested_types(self, columns().map(|column| column.ty.id)).find(|nested| *nested == ty)?;
+            Some((table, columns().find(|column| self.holds(column.ty.id, ty))?))
         };
         self.tables_with_types().into_iter().find_map(holding)
     }
@@ -166,6 +157,22 @@ impl Catalog {
             types.names.remove(&(Oid(old.schema), old.name.clone()));
         }
     }
+}
+
+/// Returns some types and those of their attributes at any depth, with elements in place of arrays. Each
+/// occurs once, because a type can be reached along exponentially many paths.
+#[doc(hidden)]
+pub fn nested_types(catalog: &Catalog, outer: impl IntoIterator<Item = TypeId>) -> impl Iterator<Item = TypeId> {
+    let (mut pending, mut seen) = (Vec::from_iter(outer), FxHashSet::default());
+    std::iter::from_fn(move || {
+        let elements = std::iter::from_fn(|| pending.pop()).map(|ty| ty.element().unwrap_or(ty));
+        let next = { elements }.find(|ty| seen.insert(*ty))?;
+        if let Some(ty) = catalog.user_type(next) {
+            pending.extend(ty.attributes().unwrap_or_default().iter().map(|own| own.ty.id));
+            pending.extend(ty.domain().map(|domain| domain.base.id));
+        }
+        Some(next)
+    })
 }
 
 /// Looks up a type that is neither built in nor an array.

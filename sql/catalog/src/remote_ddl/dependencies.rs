@@ -27,10 +27,8 @@ impl Catalog {
     /// Returns whether a type is or contains the row type of a table or view. Such a type cannot be created on other
     /// replica sets.
     pub fn needs_relation(&self, ty: TypeId) -> bool {
-        let ty = ty.element().unwrap_or(ty);
-        let Some(known) = self.user_type(ty) else { return false };
-        ty.object().is_some_and(|object| self.relation_by_oid(Oid(object)).is_some())
-            || made_of(&known).into_iter().any(|inner| self.needs_relation(inner))
+        let mut objects = crate::nested_types(self, [ty]).filter(|own| own.is_record()).filter_map(TypeId::object);
+        objects.any(|object| self.relation_by_oid(Oid(object)).is_some())
     }
 
     pub(super) fn add_needed(&self, ty: TypeId, found: &mut Vec<Arc<UserType>>) {

@@ -41,7 +41,8 @@ pub(super) fn without_recursive_type(tag: String, catalog: &Catalog, ddl: &Ddl) 
         _ => Vec::new(),
     };
     for ty in changed.into_iter().filter_map(|ty| catalog.user_type(ty)) {
-        if ty.attributes().unwrap_or_default().iter().any(|attribute| catalog.holds(attribute.ty.id, ty.id)) {
+        let attributes = ty.attributes().unwrap_or_default().iter().map(|attribute| attribute.ty.id);
+        if cairn_sql_catalog::nested_types(catalog, attributes).any(|nested| nested == ty.id) {
             let message = format!("composite type {} cannot be made a member of itself", ty.id.sql_name());
             return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message).into());
         }

@@ -45,7 +45,10 @@ pub(super) fn tables_to_pad(catalog: &Catalog, new: &UserType) -> Vec<Arc<Table>
     if catalog.user_type(new.id).is_none_or(|old| width(&old) >= width(new)) {
         return Vec::new();
     }
-    let holds = |table: &&Arc<Table>| table.live_columns().any(|(_, column)| catalog.holds(column.ty.id, new.id));
+    let holds = |table: &&Arc<Table>| {
+        cairn_sql_catalog::nested_types(catalog, table.live_columns().map(|(_, column)| column.ty.id))
+            .any(|nested| nested == new.id)
+    };
     catalog.tables_with_types().into_iter().filter(holds).cloned().collect()
 }
 

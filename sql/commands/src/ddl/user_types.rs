@@ -50,15 +50,11 @@ fn is_made_of(catalog: &Catalog, declared: TypeId, ty: TypeId) -> bool {
             })
 }
 
-/// Returns whether a composite type, or an array of one, has an attribute of type `ty`.
-fn has_attribute_of(catalog: &Catalog, declared: TypeId, ty: TypeId) -> bool {
-    let known = catalog.user_type(declared.element().unwrap_or(declared));
-    if let Some(domain) = known.as_ref().and_then(|known| known.domain()) {
-        return has_attribute_of(catalog, domain.base.id, ty);
-    }
-    known.as_ref().and_then(|known| known.attributes()).unwrap_or_default().iter().any(|attribute| {
-        let attribute_type = attribute.domain.unwrap_or(attribute.ty.id);
-        is_made_of(catalog, attribute_type, ty) || has_attribute_of(catalog, attribute_type, ty)
+/// Returns whether a value of one of the `declared` types can contain an attribute of type `ty`.
+fn has_attribute_of(catalog: &Catalog, declared: impl IntoIterator<Item = TypeId>, ty: TypeId) -> bool {
+    cairn_sql_catalog::nested_types(catalog, declared).filter_map(|nested| catalog.user_type(nested)).any(|nested| {
+        let mut attributes = nested.attributes().unwrap_or_default().iter();
+        attributes.any(|attribute| is_made_of(catalog, attribute.domain.unwrap_or(attribute.ty.id), ty))
     })
 }
 
@@ -142,9 +138,10 @@ impl DdlContext<'_> {
     fn validate_domain_values(&mut self, domain: TypeId) -> Result<(), Stop> {
         let tables: Vec<Arc<Table>> = self.catalog().tables_with_types().into_iter().cloned().collect();
         for table in tables {
+            let is_nested = has_attribute_of(self.catalog(), table.live_columns().map(|(_, own)| own.ty.id), domain);
             for (column, definition) in table.live_columns() {
                 let declared = definition.declared().id;
-                if has_attribute_of(self.catalog(), declared, domain) {
+                if is_nested && has_attribute_of(self.catalog(), [declared], domain) {
                     let (ty, table, column) = (self.type_name(domain), &table.name, &definition.name);
                     let message = format!("cannot alter type \"{ty}\" because column \"{table}.{column}\" uses it");
                     return Err(Stop::Error(SqlError::unsupported_message(message)));

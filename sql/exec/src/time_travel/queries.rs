@@ -193,11 +193,8 @@ async fn run_queries(
 
 /// Returns whether a user-defined type has been dropped or has other attributes now.
 fn has_type_changed(ty: TypeId, past: &Catalog, current: &Catalog) -> bool {
-    let ty = ty.element().unwrap_or(ty);
-    let Some(then) = past.user_type(ty) else { return false };
-    let mut attributes = then.attributes().unwrap_or_default().iter();
-    current.user_type(ty).is_none_or(|now| now.attributes() != then.attributes())
-        || attributes.any(|attribute| has_type_changed(attribute.ty.id, past, current))
+    let mut nested = cairn_sql_catalog::nested_types(past, [ty]).filter_map(|own| past.user_type(own));
+    nested.any(|then| current.user_type(then.id).is_none_or(|now| now.attributes() != then.attributes()))
 }
 
 /// Returns whether the whole statement is one past query.

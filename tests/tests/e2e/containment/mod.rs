@@ -75,6 +75,26 @@ fn views_cannot_expand_exponentially() {
 }
 
 #[test]
+fn nested_composite_types_are_visited_once() {
+    let server = Server::start(&["instance.cores=2", "instance.shard_per_core=on", "instance.history.seconds=600"]);
+    let mut client = server.connect();
+    client.ok(
+        "create domain d as int; create domain other as int; create type c0 as (a d); create type spare as (a int)",
+    );
+    for level in 1..=60 {
+        client.ok(&format!("create type c{level} as (a c{0}, b c{0}[])", level - 1));
+    }
+    client.ok("create table t (c c60); insert into t values (null); alter type c0 add attribute b int");
+    client.ok("alter type spare add attribute b int; alter domain other add check (value > 0)");
+    assert_eq!(client.err("alter domain d add check (value > 0)"), "0A000");
+    assert_eq!(client.err("alter type c0 add attribute c c60"), "42P16");
+    client.ok("create table sharded (id int primary key, c c60) distributed by (id); insert into sharded values (1)");
+    client.ok("create collation blind (provider = icu, locale = 'und-u-ks-level2', deterministic = false)");
+    client.ok("select distinct c, c = c, c < c from t order by c");
+    client.ok("select c from t as of system time '-1 microsecond'");
+}
+
+#[test]
 fn functions_of_constants_cannot_expand_exponentially() {
     let (_server, mut ann) = start();
     ann.ok("create function f0(x int) returns int immutable return x");
