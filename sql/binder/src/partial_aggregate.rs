@@ -67,7 +67,11 @@ impl Query {
             PARAMS => Some(format!("${}", column + 1)),
             rel => tables.get(&rel).map(|(alias, columns)| format!("{alias}.{}", columns[column])),
         };
-        let written = |expr: &Expr| binder.deparse(&with_params_named(expr.clone()), &name).ok();
+        // The deparser refers to types and routines by their OIDs, which differ on participants.
+        let written = |expr: &Expr| {
+            let stored = binder.deparse(&with_params_named(expr.clone()), &name).ok()?;
+            Some(catalog.with_all_names(&stored, &[]).into_owned())
+        };
         let mut values = grouping.keys.iter().map(written).collect::<Option<Vec<String>>>()?;
         let mut columns: Vec<_> = grouping.keys.iter().map(|key| (key.ty().id, Combine::Key)).collect();
         let mut means = Vec::new();

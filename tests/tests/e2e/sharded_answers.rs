@@ -290,3 +290,41 @@ fn interleaved_updates_lose_no_concurrent_change() {
     });
     assert_eq!(client.ok("select n from account order by id").text(), "-30;-30;30;30");
 }
+
+/// The OIDs of types and routines differ between the coordinator and the shards.
+#[test]
+fn partial_aggregates_name_their_types() {
+    let server = start();
+    server.connect().ok("create database second");
+    let mut client = Client::connect_to(server.port(), "second").expect("a login");
+    client.ok("create type unused as enum (); create schema s; set search_path = s, public");
+    client.ok("create type mood as enum ('sad', 'glad'); create domain small as int check (value < 9)");
+    client.ok(&format!("create table ta (id int primary key, m mood, n small) {SHARDED}"));
+    client.ok(&format!("create table tb (id int primary key, v int) {SHARDED}"));
+    client.ok("insert into ta values (1, 'sad', 1), (2, 'glad', 2), (3, 'glad', 3); insert into tb values (1, 1)");
+    for (query, rows) in [
+        (
+            "select x.id, x, count(y) from ta x left join tb y using (id) where id < 3 group by x.id order by 3",
+            "2,(2,glad,2),0;1,(1,sad,1),1",
+        ),
+        ("select avg(id)::int from ta having count(*) filter (where m = 'glad') = 2", "2"),
+        ("select m > 'sad', avg(id::small)::text::float8 from ta group by 1 order by 1", "f,1;t,2.5"),
+    ] {
+        assert_eq!(client.ok(query).text(), rows, "{query}");
+    }
+}
+
+#[test]
+fn a_distribution_key_needs_types_with_a_key_encoding() {
+    let server = start();
+    let mut client = server.connect();
+    client.ok("create type pair as (a int, b json); create domain place as point");
+    for ty in ["point", "json", "point[]", "pair", "place"] {
+        assert_eq!(client.err(&format!("create table t (id {ty}) {SHARDED}")), "0A000", "{ty}");
+        assert_eq!(client.err(&format!("create table t (n int, id {ty}) distributed by (n, id)")), "0A000", "{ty}");
+        client.ok(&format!("create table t (id {ty})"));
+        assert_eq!(client.err("alter table t set tier cores distributed by (id)"), "0A000", "{ty}");
+        client.ok("drop table t");
+    }
+    client.ok(&format!("create table t (id int[], p point) {SHARDED}; insert into t values ('{{1}}', '(1,1)')"));
+}

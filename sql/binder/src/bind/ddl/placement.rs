@@ -5,6 +5,7 @@ use std::sync::Arc;
 use cairn_sql_catalog::schema::{Distribution, Oid, Table};
 use cairn_sql_catalog::sharding::{BucketMap, BucketPlacement, can_shard_by};
 use cairn_sql_types::functions::quote_ident;
+use cairn_sql_types::key::is_indexable;
 use cairn_sql_types::{SqlError, SqlState, TypeId};
 
 use super::create_table::{bind_distribution, resolve_tier};
@@ -30,6 +31,7 @@ pub(super) fn place_table(
         let types = Vec::from_iter(key.iter().map(|column| table.columns[*column].ty.id));
         let has_row_type =
             table.columns.iter().any(|own| binder.catalog.needs_relation(own.domain.unwrap_or(own.ty.id)));
+        check_key_types(binder, &table.name, &types)?;
         table.tier = Some(RemoteTier::DEFAULT_SHARDS.to_owned());
         if is_open && !types.is_empty() && !has_row_type {
             table.tier = Some(tier.to_owned());
@@ -158,8 +160,25 @@ fn choose_replica_sets(
         Some(DistributionSyntax::By(_)) => true,
         Some(DistributionSyntax::Globally) | None => false,
     };
+    if is_spread && !table.exists {
+        check_key_types(binder, &table.name, &types)?;
+    }
     (table.clusters, table.spread) = replica_sets_for(binder, tier, is_spread.then_some(&types));
     Ok(())
+}
+
+/// Raises 0A000 for a distribution key that has no key encoding, from which its bucket is computed.
+fn check_key_types(binder: &Binder<'_>, table: &str, types: &[TypeId]) -> Result<(), SqlError> {
+    let is_composite = |ty: TypeId| ty.is_record() && ty.is_user_defined();
+    let has_encoding = |ty: TypeId| {
+        is_indexable(ty)
+            || is_composite(ty)
+                && cairn_sql_catalog::nested_types(binder.catalog, [ty])
+                    .all(|own| is_indexable(own) || is_composite(own))
+    };
+    let Some(ty) = types.iter().find(|ty| !has_encoding(**ty)) else { return Ok(()) };
+    Err(SqlError::unsupported(format!("distributing table \"{table}\" by a column of type {}", ty.sql_name()))
+        .hint("Choose columns whose types can have a B-tree index."))
 }
 
 /// Returns whether a table is on one replica set of its tier only because it has no primary key yet. Dumps add
@@ -220,6 +239,9 @@ pub(super) fn set_tier(
         }
         _ => None,
     };
+    if let Some(types) = types.as_ref().filter(|_| is_remote_tier(binder, &known)) {
+        check_key_types(binder, &table.name, types)?;
+    }
     let (clusters, shares) = match distribution {
         Some(DistributionSyntax::Globally) => (Vec::new(), None),
         _ if is_open == Some(false) => (Vec::new(), None),
