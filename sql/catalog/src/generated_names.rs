@@ -2,6 +2,28 @@
 
 use cairn_sql_types::io::NAME_BYTES_MAX;
 
+use crate::functions::constraint_by_name;
+use crate::schema::{Oid, Relation};
+use crate::snapshot::Catalog;
+
+/// Returns whether another table or domain of a schema than `owner` has a constraint of this name. Copies that the
+/// owner's partitions and children inherit do not count, because they are dropped with the owner's.
+#[doc(hidden)]
+pub fn is_constraint_name_used(catalog: &Catalog, schema: Oid, owner: &str, name: &str) -> bool {
+    let is_inherited = |table: Oid| match catalog.relation(schema, owner) {
+        Some(Relation::Table(own)) if constraint_by_name(own, name).is_some() => {
+            let mut below =
+                catalog.descendants(own).into_iter().chain(crate::inheritance::descendants(catalog, own.oid));
+            below.any(|other| other.oid == table)
+        }
+        _ => false,
+    };
+    let mut tables = catalog.tables().filter(|table| table.schema == schema && *table.name != *owner);
+    let domains = catalog.user_types().filter(|ty| ty.schema == schema.0 && *ty.name != *owner);
+    tables.any(|table| constraint_by_name(table, name).is_some() && !is_inherited(table.oid))
+        || domains.filter_map(|ty| ty.domain()).flat_map(|domain| &domain.checks).any(|check| *check.name == *name)
+}
+
 /// Returns the first of `table_columns_label`, `table_columns_label1` and so on that is not taken.
 pub fn first_free((table, columns): (&str, &str), label: &str, taken: impl Fn(&str) -> bool) -> String {
     let numbered = |number: u32| match number {

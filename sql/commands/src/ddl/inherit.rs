@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use cairn_sql_binder::partition_index_name;
 use cairn_sql_catalog::Oid;
-use cairn_sql_catalog::generated_names::{first_free, join_column_names};
+use cairn_sql_catalog::generated_names::{first_free, is_constraint_name_used, join_column_names};
 use cairn_sql_catalog::partition::ColumnMap;
 use cairn_sql_catalog::schema::{Check, ForeignKey, Index, IndexColumn, IndexKey, Relation, Table, TableKey};
 use cairn_sql_catalog::trigger::Trigger;
@@ -270,8 +270,10 @@ fn inherit_foreign_key(
     }
     let is_taken = |name: &str| cairn_sql_catalog::functions::constraint_by_name(&table, name).is_some();
     let label = join_column_names(wanted.columns.iter().map(|at| &*table.columns[*at].name));
+    let is_used =
+        |name: &str| is_taken(name) || is_constraint_name_used(ddl.catalog(), table.schema, &table.name, name);
     let name =
-        if is_taken(&key.name) { first_free((&table.name, &label), "fkey", is_taken).into() } else { key.name.clone() };
+        if is_taken(&key.name) { first_free((&table.name, &label), "fkey", is_used).into() } else { key.name.clone() };
     let own = ForeignKey { oid: ddl.edit.new_oid().map_err(stop_from_catalog_error)?, name, ..wanted };
     changed.foreign_keys.push(own.clone());
     let table = put_partition(ddl, changed, Some((own.oid, key.oid)))?;

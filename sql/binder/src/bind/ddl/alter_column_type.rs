@@ -198,7 +198,15 @@ fn rebind_check(
     };
     let columns = altered.columns.clone();
     let check = binder.in_stored_expression(|binder| {
-        bind_check_constraint(binder, &altered.table.name, &columns, &constraint, &syntax, &mut altered.used_names)
+        bind_check_constraint(
+            binder,
+            altered.table.schema,
+            &altered.table.name,
+            &columns,
+            &constraint,
+            &syntax,
+            &mut altered.used_names,
+        )
     });
     Ok(check.map_err(cairn_sql_parser::position::strip)?.expression.to_string())
 }

@@ -505,7 +505,15 @@ fn add_constraint(
         }
         ConstraintKind::Check(expr) => {
             let columns = altered.columns.clone();
-            let check = bind_check_constraint(binder, &table.name, &columns, constraint, expr, &mut altered.used_names);
+            let check = bind_check_constraint(
+                binder,
+                table.schema,
+                &table.name,
+                &columns,
+                constraint,
+                expr,
+                &mut altered.used_names,
+            );
             bound.push(AlterTable::AddCheck(check.map_err(cairn_sql_parser::position::strip)?));
         }
         ConstraintKind::Foreign(foreign) => {

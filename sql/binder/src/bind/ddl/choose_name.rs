@@ -1,7 +1,7 @@
 //! Generated names such as `t_pkey`, `t_a_key`, `t_a_b_idx`, `t_a_seq`, `t_a_check` and `t_a_fkey`. PostgreSQL's
 //! counterpart is `ChooseRelationName`.
 
-pub(super) use cairn_sql_catalog::generated_names::{first_free, join_column_names};
+pub(super) use cairn_sql_catalog::generated_names::{first_free, is_constraint_name_used, join_column_names};
 use cairn_sql_catalog::schema::Oid;
 
 use crate::bind::Binder;
@@ -33,15 +33,28 @@ pub(super) fn choose_relation_name(
     let name = first_free(parts, label, |name| {
         is_relation_name_used(binder, schema, name, used_names)
             || used_names.relations.iter().chain(&used_names.constraints).any(|known| known == name)
+            || is_constraint_label(label) && is_constraint_name_used(binder.catalog, schema, parts.0, name)
     });
     used_names.relations.push(name.clone());
     name
 }
 
-/// Generates and reserves a constraint name that is free in the table.
-pub(super) fn choose_constraint_name(parts: (&str, &str), label: &str, used_names: &mut UsedNames) -> String {
+/// Returns whether the index with this label is a constraint too.
+pub(super) fn is_constraint_label(label: &str) -> bool {
+    matches!(label, "pkey" | "key" | "excl")
+}
+
+/// Generates and reserves a constraint name that is free in the schema.
+pub(super) fn choose_constraint_name(
+    binder: &Binder<'_>,
+    schema: Oid,
+    parts: (&str, &str),
+    label: &str,
+    used_names: &mut UsedNames,
+) -> String {
     let name = first_free(parts, label, |name| {
         used_names.constraints.iter().chain(&used_names.relations).any(|known| known == name)
+            || is_constraint_name_used(binder.catalog, schema, parts.0, name)
     });
     used_names.constraints.push(name.clone());
     name

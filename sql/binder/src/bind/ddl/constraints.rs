@@ -137,7 +137,8 @@ pub(super) fn bind_table_constraints(
                 )?);
             }
             ConstraintKind::Check(expr) => {
-                let check = bind_check_constraint(binder, &table.name, &columns, constraint, expr, used_names)?;
+                let check =
+                    bind_check_constraint(binder, table.schema, &table.name, &columns, constraint, expr, used_names)?;
                 // A new table has no rows that could violate it.
                 table.checks.push(Check { not_valid: false, ..check });
             }
@@ -209,6 +210,7 @@ pub(super) fn choose_key_name(
 /// Binds a CHECK constraint to its name and stored text.
 pub(super) fn bind_check_constraint(
     binder: &mut Binder<'_>,
+    schema: Oid,
     table: &str,
     columns: &[KeyColumn],
     constraint: &Constraint,
@@ -257,8 +259,8 @@ pub(super) fn bind_check_constraint(
     used.dedup();
     let name = match (&constraint.name, used.as_slice()) {
         (Some(name), _) => name.text.to_string(),
-        (None, [only]) => choose_constraint_name((table, &columns[*only].name), "check", used_names),
-        (None, _) => choose_constraint_name((table, ""), "check", used_names),
+        (None, [only]) => choose_constraint_name(binder, schema, (table, &columns[*only].name), "check", used_names),
+        (None, _) => choose_constraint_name(binder, schema, (table, ""), "check", used_names),
     };
     Ok(Check {
         name: name.into(),
@@ -336,7 +338,7 @@ pub(super) fn bind_foreign_key(
     let label = join_column_names(foreign.columns.iter().map(|name| &*name.text));
     let name = match &constraint.name {
         Some(name) => name.text.to_string(),
-        None => choose_constraint_name((own.name, &label), "fkey", used_names),
+        None => choose_constraint_name(binder, own.schema, (own.name, &label), "fkey", used_names),
     };
     for (from, to) in referencing.iter().zip(&target_columns) {
         check_comparable(&name, &columns[*from], &names[*to])?;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cairn_sql_catalog::schema::Oid;
 use cairn_sql_types::user::{Domain, DomainCheck, UserType};
 use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 
@@ -11,6 +12,7 @@ use super::columns::bind_default_definition;
 use super::user_types::plain_domain;
 use crate::bind::Binder;
 use crate::bind::defaults::bind_check_condition;
+use crate::bind::namespace::creation_schema;
 use crate::bind::scope::{ScopeColumn, ScopeItem};
 use crate::bind::types::{base_type, get_user_type, resolve_type};
 use crate::tree::Expr;
@@ -35,7 +37,7 @@ pub(super) fn bind_domain(binder: &mut Binder<'_>, syntax: &CreateDomain) -> Res
     if let Some(parent) = parent.filter(|parent| parent.element().is_none()) {
         domain.default = get_user_type(binder, parent)?.domain().and_then(|parent| parent.default.clone());
     }
-    let name = syntax.name.last();
+    let (schema, name) = (creation_schema(binder, &syntax.name)?, syntax.name.last());
     let (mut null, mut has_default) = (None, false);
     for constraint in &syntax.constraints {
         let refuse = |message: &str| Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
@@ -57,7 +59,7 @@ pub(super) fn bind_domain(binder: &mut Binder<'_>, syntax: &CreateDomain) -> Res
                 let message = "check constraints for domains cannot be marked NO INHERIT";
                 return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
             }
-            ConstraintKind::Check(_) => add_check(binder, name, &mut domain, constraint)?,
+            ConstraintKind::Check(_) => add_check(binder, schema, name, &mut domain, constraint)?,
             ConstraintKind::PrimaryKey(_) => return refuse("primary key constraints not possible for domains"),
             ConstraintKind::Unique(_) => return refuse("unique constraints not possible for domains"),
             ConstraintKind::Foreign(_) => return refuse("foreign key constraints not possible for domains"),
@@ -80,6 +82,7 @@ fn domain_default_text(
 
 fn add_check(
     binder: &mut Binder<'_>,
+    schema: Oid,
     name: &str,
     domain: &mut Domain,
     constraint: &Constraint,
@@ -95,7 +98,7 @@ fn add_check(
             return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
         }
         Some(own) => own.text.to_string(),
-        None => choose_constraint_name((name, ""), "check", &mut used_names),
+        None => choose_constraint_name(binder, schema, (name, ""), "check", &mut used_names),
     };
     let expr = binder.without_folding(|binder| {
         bind_value_condition(binder, condition, Expr::Element(checked_type(binder, domain)))
@@ -163,6 +166,7 @@ impl Binder<'_> {
 /// Applies an ALTER DOMAIN subcommand. Returns whether existing values must be validated.
 pub(super) fn alter_domain(
     binder: &mut Binder<'_>,
+    schema: Oid,
     name: &str,
     domain: &mut Domain,
     action: &AlterType,
@@ -176,7 +180,7 @@ pub(super) fn alter_domain(
             return Ok(*not_null && !before);
         }
         AlterType::AddConstraint(constraint) => {
-            add_check(binder, name, domain, constraint)?;
+            add_check(binder, schema, name, domain, constraint)?;
             return Ok(!constraint.attributes.not_valid);
         }
         AlterType::DropConstraint { name: own, if_exists } => match position(domain, own) {

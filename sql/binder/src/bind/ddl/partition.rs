@@ -14,7 +14,9 @@ use cairn_sql_types::functions::has_partition_hash;
 use cairn_sql_types::kernel::CastContext;
 use cairn_sql_types::{SqlError, SqlState, Type};
 
-use super::choose_name::{UsedNames, choose_relation_name, first_free, join_column_names};
+use super::choose_name::{
+    UsedNames, choose_relation_name, first_free, is_constraint_label, is_constraint_name_used, join_column_names,
+};
 use super::columns::bind_default_definition;
 use super::constraints::KeyColumn;
 use super::exclusion::provisional_table;
@@ -41,7 +43,10 @@ fn key_of(table: &Table) -> Result<&PartitionKey, SqlError> {
 /// Generates the name of an index that a partition inherits. `label` is `pkey`, `key` or `idx`.
 pub fn partition_index_name(catalog: &Catalog, table: &Table, columns: &[String], label: &str) -> String {
     let columns = join_column_names(columns.iter().map(String::as_str));
-    first_free((&table.name, &columns), label, |name| catalog.relation(table.schema, name).is_some())
+    first_free((&table.name, &columns), label, |name| {
+        catalog.relation(table.schema, name).is_some()
+            || is_constraint_label(label) && is_constraint_name_used(catalog, table.schema, &table.name, name)
+    })
 }
 
 /// Copies the parent's columns into a new partition, and binds its bound. Returns the constraints written on columns.

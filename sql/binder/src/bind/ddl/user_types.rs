@@ -142,7 +142,7 @@ fn alter_type(binder: &mut Binder<'_>, name: &ObjectName, domain: bool, action: 
             let Form::Domain(rules) = &mut ty.form else {
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("{} is not a domain", type_name(id))));
             };
-            stricter = alter_domain(binder, &old.name, rules, action)?;
+            stricter = alter_domain(binder, Oid(old.schema), &old.name, rules, action)?;
         }
     }
     Ok(Ddl::Type(TypeDdl::Alter { ty, stricter, domain }))
