@@ -23,6 +23,7 @@ use super::extensions::{has_function_in, resolve_function};
 use super::field_names::{reads_field_names, with_field_names};
 use super::fold::call_or_constant;
 use super::hypothetical::bind_hypothetical;
+use super::json_casts::{builds_json, with_json_casts};
 use super::locale::localized_call;
 use super::named_args::to_positional_call;
 use super::result_domain::call_result_domain;
@@ -83,7 +84,7 @@ pub(super) fn bind_call(binder: &mut Binder<'_>, call: &Call, pos: Pos) -> Resul
 /// Returns whether [`bind_builtin_call`] only binds the arguments and passes them to [`bind_plain_call`].
 pub(crate) fn is_plain_builtin_call(call: &Call) -> bool {
     let name = call.name.last();
-    let is_special = reads_field_names(name) || name.ends_with("populate_recordset");
+    let is_special = reads_field_names(name) || builds_json(name) || name.ends_with("populate_recordset");
     let is_scalar = aggregates::by_name(name).is_empty() && call.over.is_none() && !call.star;
     is_scalar && !is_special && call.args.iter().all(|arg| arg.name.is_none())
 }
@@ -132,7 +133,11 @@ pub(super) fn bind_call_arguments(
         let is_whole_row = matches!(arg.value.kind, ast::ExprKind::Column(_) | ast::ExprKind::Star(_))
             && (matches!(expr, Expr::Row(..)) || matches!(expr, Expr::Case { .. }) && name != "hstore");
         let expr = if adds_names && is_whole_row { with_field_names(binder, expr)? } else { expr };
-        args.push(LocatedExpr { expr, pos });
+        let converted = if builds_json(name) { with_json_casts(binder, &expr, pos)? } else { None };
+        if converted.is_some() && call.distinct {
+            return Err(SqlError::unsupported(format!("{name}(DISTINCT ...) of a type with a cast to json")));
+        }
+        args.push(LocatedExpr { expr: converted.unwrap_or(expr), pos });
     }
     // JDBC sends a parameter of type void for the result of `{? = call f(?)}`. It is not an argument.
     args.retain(|arg| !matches!(arg.expr, Expr::Param(_, ty) if ty.id == TypeId::VOID));

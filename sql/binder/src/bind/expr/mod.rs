@@ -15,6 +15,7 @@ pub(super) mod field_names;
 mod fold;
 mod hypothetical;
 pub(super) mod immutable;
+mod json_casts;
 pub(super) mod literal;
 pub(super) mod locale;
 mod named_args;

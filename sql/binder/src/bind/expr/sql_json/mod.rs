@@ -91,10 +91,11 @@ fn cast(binder: &mut Binder<'_>, value: Expr, to: TypeId, pos: Pos) -> Result<Ex
 
 /// Binds a value that becomes part of a document.
 fn bind_member(binder: &mut Binder<'_>, syntax: &ast::Expr) -> Result<Expr, SqlError> {
-    match bind_value(binder, syntax)? {
-        row @ Expr::Row(..) => with_field_names(binder, row),
-        value => Ok(value),
-    }
+    let value = match bind_value(binder, syntax)? {
+        row @ Expr::Row(..) => with_field_names(binder, row)?,
+        value => value,
+    };
+    Ok(super::json_casts::with_json_casts(binder, &value, syntax.pos)?.unwrap_or(value))
 }
 
 /// Binds a call that [`is_sql_json`] accepts.

@@ -1,0 +1,24 @@
+-- The functions that build JSON apply a user-defined cast to json.
+CREATE TYPE jc_mood AS ENUM ('sad', 'glad');
+CREATE TYPE jc_pair AS (m jc_mood, n int);
+CREATE DOMAIN jc_domain AS jc_mood;
+CREATE TABLE jc (id int PRIMARY KEY, m jc_mood, a jc_mood[], p jc_pair, ps jc_pair[], d jc_domain);
+INSERT INTO jc VALUES (1, 'sad', '{{sad,NULL},{glad,sad}}', '(glad,2)', '{"(sad,1)",NULL}', 'glad'), (2, NULL, NULL, '(,)', '{}', NULL), (3, 'glad', '{}', NULL, NULL, NULL);
+CREATE VIEW jc_view AS SELECT id, to_json(m) AS j FROM jc;
+SELECT to_json(m) FROM jc ORDER BY id;
+CREATE FUNCTION jc_json(jc_mood) RETURNS json LANGUAGE sql IMMUTABLE AS $$ SELECT json_build_object('mood', coalesce($1::text, 'none')) $$;
+CREATE CAST (jc_mood AS json) WITH FUNCTION jc_json(jc_mood);
+SELECT to_json(m), to_jsonb(m), to_json(d), to_json(a), array_to_json(a), to_json(p), to_jsonb(ps) FROM jc ORDER BY id;
+SELECT row_to_json(jc), to_jsonb(jc) FROM jc ORDER BY id;
+SELECT row_to_json(r) FROM (SELECT id, m AS mood FROM jc) r ORDER BY id;
+SELECT to_json(ROW(m, id)), json_build_object('m', m, 'p', p), jsonb_build_array(m, a) FROM jc ORDER BY id;
+SELECT json_agg(m ORDER BY id), jsonb_object_agg(id, m), jsonb_agg(p ORDER BY id) FROM jc;
+SELECT to_json((SELECT p FROM jc WHERE id = 1));
+SELECT j FROM jc_view ORDER BY id;
+DROP CAST (jc_mood AS json);
+SELECT to_json(m) FROM jc ORDER BY id;
+DROP VIEW jc_view;
+DROP TABLE jc;
+DROP FUNCTION jc_json;
+DROP DOMAIN jc_domain;
+DROP TYPE jc_pair, jc_mood;
