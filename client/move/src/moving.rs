@@ -68,6 +68,7 @@ impl Link {
         }
         let mut problems = server_problems(&mut self.source)?;
         problems.extend(self.unreplicable()?);
+        problems.extend(self.widened_roles()?);
         self.warn_of_membership_options()?;
         let mut globals = self.read_globals()?;
         globals.settings = [self.server_defaults()?, globals.settings].concat();

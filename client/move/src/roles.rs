@@ -77,6 +77,22 @@ impl Link {
         Ok(Globals { roles, settings })
     }
 
+    /// Lists the roles that would gain privileges. Since PostgreSQL 16, CREATEROLE needs ADMIN OPTION on each role.
+    pub(crate) fn widened_roles(&mut self) -> Result<Vec<String>> {
+        if sql::major_version(&self.source.connection) < 16 {
+            return Ok(Vec::new());
+        }
+        let present = self.target.column("SELECT quote_ident(rolname) FROM pg_roles", &[])?;
+        let creators = "SELECT quote_ident(rolname) FROM pg_roles WHERE rolcreaterole AND NOT rolsuper ORDER BY 1";
+        let problem = |role: String| {
+            format!(
+                "role {role} has CREATEROLE, which in Cairn, as in PostgreSQL 15, lets it grant or alter every role but \
+                 a superuser: run ALTER ROLE {role} NOCREATEROLE, or create the role in Cairn first"
+            )
+        };
+        Ok(self.source.column(creators, &[])?.into_iter().filter(|role| !present.contains(role)).map(problem).collect())
+    }
+
     /// Warns of the membership options of PostgreSQL 16 that are not carried over.
     pub(crate) fn warn_of_membership_options(&mut self) -> Result<()> {
         for membership in self.source.column(CHANGED_MEMBERSHIPS, &[])? {
@@ -92,7 +108,10 @@ impl Link {
     pub(crate) fn load(&mut self, globals: &Globals, schema: &[String]) -> Result<(Vec<String>, Vec<String>)> {
         let (target, bar) = (&mut self.target, (self.console.progress_bar)("creating the schema"));
         let mut failures = script::load(target, &globals.roles, &|_, _| {})?;
+        // The tables are empty. A constant in a definition must not run a domain's checks as the superuser.
+        target.execute("SET LOCAL cairn.restoring = on")?;
         failures.extend(script::load(target, schema, &*bar)?);
+        target.execute("SET LOCAL cairn.restoring = off")?;
         Ok((failures, script::load(target, &globals.settings, &|_, _| {})?))
     }
 }

@@ -297,3 +297,16 @@ fn a_difference_that_cannot_be_repaired_stops_the_switch() {
     server.connect().ok("insert into a values (3)");
     until(&mut postgres.connect(), "select id from a order by 1", "2;3");
 }
+
+#[test]
+fn a_role_that_would_gain_privileges_is_named() {
+    let (postgres, server) = (Postgres::start(), Server::start(&[]));
+    let (check, mut source) = (|| mover(&postgres, "postgres", &server, &["--check"]), postgres.connect());
+    source.ok("create role maker login createrole");
+    // Whatever the source's version is, the check refuses exactly if the attribute means less there.
+    if source.query("set role maker; grant pg_read_all_data to maker").is_err() {
+        assert!(fails(&mut check(), "cannot move yet").contains("role maker has CREATEROLE"));
+        server.connect().ok("create role maker login");
+    }
+    succeeds(&mut check());
+}
