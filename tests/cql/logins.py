@@ -46,6 +46,8 @@ def grants_and_policies_apply() -> None:
     run(admin, "GRANT SELECT ON t TO app; ALTER TABLE t ADD s int STATIC")
     equal(run(app, "SELECT * FROM k.t"), [(1, 1, None)])
     refused(app, insert, "42501", Unauthorized)
+    for text in ["GRANT SELECT ON k.t TO postgres", "REVOKE SELECT ON k.t FROM app", "GRANT ALL ON KEYSPACE k TO app"]:
+        refused(app, text, "42501", Unauthorized)
     run(admin, "GRANT MODIFY ON KEYSPACE k TO app")
     run(app, insert)
     sql("ALTER TABLE k.t ENABLE ROW LEVEL SECURITY; CREATE POLICY second ON k.t USING (p = 2)")
