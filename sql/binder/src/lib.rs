@@ -87,7 +87,7 @@ pub use bind::access::relation_kind;
 pub use bind::partition_index_name;
 #[doc(hidden)]
 pub use bind::stored_text::with_builtins_qualified;
-pub use bind::{Binder, collects_values, missing_result_error, routine_statement_text, rules_of};
+pub use bind::{Binder, adds_expressions, collects_values, missing_result_error, routine_statement_text, rules_of};
 #[doc(hidden)]
 pub use bind::{FieldChanges, StoredText};
 pub use compat::triggered::{RowCalls, Triggered, Upsert};

@@ -349,6 +349,19 @@ fn add(grants: &mut Vec<Grant>, new: Grant) {
     }
 }
 
+/// The system relations that PUBLIC may not read.
+const SECRET_RELATIONS: [&str; 9] = [
+    "pg_authid",
+    "pg_file_settings",
+    "pg_hba_file_rules",
+    "pg_ident_file_mappings",
+    "pg_replication_origin_status",
+    "pg_shadow",
+    "pg_statistic",
+    "pg_statistic_ext_data",
+    "pg_user_mapping",
+];
+
 fn default_grants(kind: Kind, owner: u32) -> Vec<Grant> {
     let grant = |grantee, privileges| Grant { grantee, grantor: owner, privileges, grantable: Privileges::NONE };
     let mut grants = vec![grant(0, kind.public_default()), grant(owner, kind.all())];
@@ -456,7 +469,7 @@ impl Catalog {
             return (wanted, wanted);
         }
         if let Some(Relation::System(relation)) = self.relation_by_oid(object) {
-            let secret = matches!(relation.name, "pg_authid" | "pg_shadow" | "pg_statistic" | "pg_user_mapping");
+            let secret = SECRET_RELATIONS.contains(&relation.name);
             let read = if secret && !who.has(READ_ALL_DATA) { Privileges::NONE } else { Privileges::SELECT };
             return (wanted.within(read), Privileges::NONE);
         }

@@ -14,8 +14,8 @@ const WRITE: Privileges = Privileges::INSERT.and(Privileges::UPDATE).and(Privile
 /// Each schema, with the most that the two roles get on its relations.
 const INTERNAL_SCHEMAS: [(&str, Privileges); 4] = [
     ("pg_catalog", Privileges::SELECT),
-    // A write would break a unique constraint.
-    (GLOBAL_INDEX_SCHEMA, Privileges::SELECT),
+    // A read would bypass the policies of the indexed table, and a write would break its unique constraint.
+    (GLOBAL_INDEX_SCHEMA, Privileges::NONE),
     // The tables hold secrets, code and the limits of the sandbox.
     (PLUGIN_SCHEMA, Privileges::NONE),
     // Connection strings hold passwords.

@@ -98,6 +98,8 @@ pub mod policy;
 pub mod prepared;
 #[doc(hidden)]
 pub mod publication;
+#[doc(hidden)]
+pub mod redis_keyspace;
 pub mod remote_ddl;
 pub mod replica_sets;
 #[doc(hidden)]

@@ -74,6 +74,41 @@ fn internal_settings_and_tables_are_closed_to_clients() {
     ann.ok("create table t (id int primary key, name text unique); insert into t values (1, 'a')");
     let index = admin.ok("select format('pg_cairn.%I', tablename) from pg_tables where schemaname = 'pg_cairn'").text();
     assert_eq!(ann.err(&format!("delete from {index}")), "42501");
+    admin.ok("grant pg_read_all_data to ann");
+    assert_eq!(ann.err(&format!("table {index}")), "42501");
+    ann.ok("insert into t values (2, 'b')");
+    assert_eq!(ann.err("insert into t values (3, 'b')"), "23505");
+}
+
+#[test]
+fn names_in_closed_schemas_and_secret_views_are_denied() {
+    let server = Server::start(&[]);
+    let (mut admin, mut ann) = sessions(&server);
+    admin.ok("create schema shut; create type shut.mood as enum ('a'); create sequence shut.s;
+        create text search configuration shut.c (copy = english); create text search dictionary shut.d (template = simple);
+        create table t (id bigint default nextval('shut.s')); grant all on t, shut.s to ann");
+    ann.ok("create text search configuration c (copy = english); insert into t default values");
+    for _ in 0..2 {
+        for statement in [
+            "create text search configuration d (copy = shut.c)",
+            "alter text search configuration c alter mapping for word with shut.d",
+            "select pg_input_is_valid('a', 'shut.mood')",
+            "select pg_input_error_info('{a}', 'shut.mood[]')",
+            "select to_tsvector('shut.c', 'a')",
+            "select 'shut.mood'::regtype",
+            "select '\"shut\".s'::regclass",
+            "table pg_replication_origin_status",
+            "table pg_hba_file_rules",
+            "table pg_statistic_ext_data",
+        ] {
+            assert_eq!(ann.err(statement), "42501", "{statement}");
+        }
+        // The first subscription replaces the empty system views.
+        admin.ok(
+            "create subscription s connection 'host=127.0.0.1' publication p with (connect = false, slot_name = none);
+            drop subscription s",
+        );
+    }
 }
 
 #[test]

@@ -16,10 +16,13 @@ use std::sync::LazyLock;
 
 use cairn_sql_catalog::acl::{Kind, Privileges};
 use cairn_sql_catalog::comment::class;
+use cairn_sql_catalog::redis_keyspace::is_member_view;
 use cairn_sql_catalog::role::Identity;
 use cairn_sql_catalog::routine::Routine;
 use cairn_sql_catalog::schema::{Oid, Relation, View};
 use cairn_sql_catalog::system::activity::shows_sessions;
+use cairn_sql_parser::lexer::token::TokenKind;
+use cairn_sql_parser::lexer::tokenize;
 use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 
 use super::scope::Level;
@@ -47,6 +50,10 @@ pub(super) struct Scope {
     definer: Option<Identity>,
     /// Replaces the current user in checks on relations.
     view_owner: Option<Identity>,
+    /// Replaces that role in the choice of policies.
+    policy_subject: Option<Identity>,
+    /// Reading a row also requires the policies for UPDATE.
+    pub(super) reads_for_update: bool,
     /// The text belongs to a view or a policy, and its names were resolved when that was created.
     in_view: bool,
     /// The text is only validated, not executed, so it needs no privileges.
@@ -63,8 +70,14 @@ impl Scope {
         (!has_subquery || !self.policies_of.contains(&table)).then(|| Self {
             in_view: true,
             policies_of,
+            reads_for_update: false,
             ..self.clone()
         })
+    }
+
+    /// Returns the scope of a generated condition, to whose tables only the policies of `subject` apply.
+    pub(super) fn without_privilege_checks(&self, subject: Option<Identity>, reads_for_update: bool) -> Self {
+        Self { view_owner: Some(Identity::default()), policy_subject: subject, reads_for_update, ..self.clone() }
     }
 }
 
@@ -108,6 +121,14 @@ impl Binder<'_> {
         self
     }
 
+    /// Checks the relations and schemas that the statement itself names for `caller`, if that is given.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn on_behalf_of(mut self, caller: Option<Identity>) -> Self {
+        self.access.scope.view_owner = caller;
+        self
+    }
+
     /// Returns `current_user` for the text being bound.
     pub(super) fn current_user(&self) -> &Identity {
         self.access.scope.definer.as_ref().unwrap_or(&self.settings.identity)
@@ -133,6 +154,12 @@ impl Binder<'_> {
             Scope { view_owner: Some(owner), .. } => owner,
             _ => self.current_user(),
         }
+    }
+
+    /// Returns the role whose policies apply to the tables named in the text being bound.
+    pub(super) fn policy_subject(&self) -> &Identity {
+        let Scope { policy_subject, unchecked, .. } = &self.access.scope;
+        policy_subject.as_ref().filter(|_| !unchecked).unwrap_or_else(|| self.checked_role())
     }
 
     pub(super) fn identity_of(&self, role: Oid) -> Identity {
@@ -164,7 +191,11 @@ impl Binder<'_> {
         // Temporary views record no owner.
         let view_owner = (!has_view_option(view, "security_invoker") && !view.schema.is_temporary_schema()).then(owner);
         let policies_of = self.access.scope.policies_of.clone();
-        self.in_scope(Scope { view_owner, in_view: true, policies_of, ..self.nested_scope() }, bind)
+        // The server's views of Redis members lend their owner's privileges, but not its exemption from policies.
+        let is_keyspace =
+            view_owner.as_ref().is_some_and(|owner| owner.superuser) && is_member_view(self.catalog, view);
+        let policy_subject = is_keyspace.then(|| self.policy_subject().clone());
+        self.in_scope(Scope { view_owner, policy_subject, in_view: true, policies_of, ..self.nested_scope() }, bind)
     }
 
     /// Binds a materialized view's query for REFRESH.
@@ -331,6 +362,37 @@ fn check_later_schema(binder: &Binder<'_>, who: &Identity, object: Oid) -> Resul
 /// Requires a privilege on a schema.
 pub(super) fn check_schema(binder: &Binder<'_>, schema: Oid, wanted: Privileges) -> Result<(), SqlError> {
     check_schema_for(binder, binder.checked_role(), schema, wanted)
+}
+
+/// The types whose input is the name of an object in a schema.
+const NAME_TYPES: [TypeId; 8] = [
+    TypeId::REGCLASS,
+    TypeId::REGCONFIG,
+    TypeId::REGDICTIONARY,
+    TypeId::REGOPER,
+    TypeId::REGOPERATOR,
+    TypeId::REGPROC,
+    TypeId::REGPROCEDURE,
+    TypeId::REGTYPE,
+];
+
+impl Binder<'_> {
+    /// Returns whether a constant of this type needs [`Self::check_named_schema`].
+    #[doc(hidden)]
+    #[inline]
+    pub fn is_name_type(ty: TypeId) -> bool {
+        NAME_TYPES.contains(&ty)
+    }
+
+    /// Requires USAGE on the schema that qualifies the name at the start of a text, if it has one.
+    #[doc(hidden)]
+    pub fn check_named_schema(&self, name: &str) -> Result<(), SqlError> {
+        let tokens = tokenize(name).unwrap_or_default();
+        let [first, second, ..] = &tokens[..] else { return Ok(()) };
+        let (TokenKind::Word(schema) | TokenKind::Quoted(schema)) = &first.kind else { return Ok(()) };
+        let schema = self.catalog.schema(schema).filter(|_| name[second.start as usize..].starts_with('.'));
+        schema.map_or(Ok(()), |schema| check_schema(self, schema.oid, Privileges::USAGE))
+    }
 }
 
 /// Requires that a given role has a privilege on a schema.

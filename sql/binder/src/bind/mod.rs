@@ -82,6 +82,7 @@ pub use self::routine::aggregate::collects_values;
 pub(crate) use self::routine::body::parse_routine_comment;
 pub use self::routine::body::{missing_result_error, routine_statement_text};
 pub(crate) use self::routine::result::{row_fields, scalar_fields};
+pub use self::stored_calls::adds_expressions;
 
 /// Binds statements against one catalog snapshot, and holds the state of the statement being bound.
 pub struct Binder<'a> {

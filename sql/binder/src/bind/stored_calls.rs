@@ -160,6 +160,15 @@ impl Binder<'_> {
     }
 }
 
+/// Returns whether a write evaluates an expression for a table that it would not evaluate for the table's ancestor.
+#[doc(hidden)]
+pub fn adds_expressions(table: &Table, ancestor: &Table) -> bool {
+    fn with_checks(table: &Table) -> impl Iterator<Item = &str> {
+        stored_expressions(table).chain(table.checks.iter().map(|check| &*check.expression))
+    }
+    with_checks(table).any(|text| with_checks(ancestor).all(|inherited| inherited != text))
+}
+
 /// Returns the expressions of a table's indexes, generated columns and partition key.
 fn stored_expressions(table: &Table) -> impl Iterator<Item = &str> {
     let generated = table.live_columns().filter_map(|(_, own)| own.default.as_deref().filter(|_| own.generated));

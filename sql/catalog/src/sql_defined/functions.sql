@@ -266,7 +266,9 @@
                 EXECUTE 'SELECT v FROM "pg_catalog".json_to_record($1) AS r (v ' || $2 || ')'
                     USING pg_catalog.json_build_object('v', $1);
             END IF;
-        EXCEPTION WHEN data_exception OR integrity_constraint_violation OR syntax_error_or_access_rule_violation THEN
+        EXCEPTION WHEN insufficient_privilege THEN
+            RAISE;
+        WHEN data_exception OR integrity_constraint_violation OR syntax_error_or_access_rule_violation THEN
             GET STACKED DIAGNOSTICS message = MESSAGE_TEXT, detail = PG_EXCEPTION_DETAIL, hint = PG_EXCEPTION_HINT,
                 sql_error_code = RETURNED_SQLSTATE;
             detail := nullif(detail, '');

@@ -41,7 +41,11 @@ pub(super) const VIEW: SystemRelation = session_dependent(PG_STATS, rows);
 
 fn rows(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
     let (who, mut rows) = (&facts.identity, Vec::new());
-    for table in catalog.tables().filter(|table| catalog.active_row_security(&facts.shared, who, table.oid).is_none()) {
+    let has_policies = |table: crate::Oid| catalog.active_row_security(&facts.shared, who, table).is_some();
+    for table in catalog.tables().filter(|table| !has_policies(table.oid)) {
+        if crate::redis_keyspace::keys_of(catalog, table).is_some_and(|(keys, _)| has_policies(keys.oid)) {
+            continue;
+        }
         let Some(sample) = facts.statistics.sample_of(&facts.engines, table) else { continue };
         for (column, _) in table.live_columns() {
             if !catalog.held_on_column(who, table.oid, Some(column), Privileges::SELECT).0.is_empty() {

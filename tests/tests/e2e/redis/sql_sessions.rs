@@ -138,3 +138,62 @@ fn sql_writes_to_keys_keep_them_whole_or_fail() {
         "1; [b 2]; [a b]; 0; 2; 2"
     );
 }
+
+#[test]
+fn the_policies_of_keys_protect_their_members() {
+    for (format, shards) in [(1, "off"), (2, "off"), (2, "on")] {
+        let (server, port) = start(&["instance.cores=2", &format!("instance.shard_per_core={shards}")]);
+        let (mut admin, mut redis) = (server.connect(), connect(port));
+        let many: String = (0..600).map(|number| format!(" field{number} {number:050}")).collect();
+        redis.run("set a:s v");
+        admin.ok(&format!("call redis.set_format({format})"));
+        for table in ["keys", "edits", "stream_group", "stream_consumer", "stream_pending", "nodes", "garbage"] {
+            let column = if matches!(table, "nodes" | "garbage") { "origin" } else { "key" };
+            if shards == "on" {
+                admin.ok(&format!("alter table redis.{table} set (distribution_hash = redis)"));
+                admin.ok(&format!("alter table redis.{table} set tier cores distributed by ({column})"));
+            }
+        }
+        redis = connect(port);
+        // The nodes of a renamed key keep its first name.
+        redis.run(&format!("hset a:old{many}; rename a:old b:big; hset b:h f v; hset r:big{many}; hset a:h f v"));
+        redis.run("xadd b:x 1-0 f v; xgroup create b:x g 0; xreadgroup group g c streams b:x >");
+        admin.ok("insert into redis.hash (key, field, value) values ('b:h', 'g', 'w');
+            create role ann login in role redis_user; create role reader;
+            grant usage on schema redis to reader; grant select on redis.hash to reader;
+            alter table redis.keys enable row level security;
+            create policy own on redis.keys using (substr(key, 1, 1) = 'a');
+            create policy shown on redis.keys for select using (substr(key, 1, 1) = 'r')");
+        let mut ann = cairn_tests::Client::connect_as(server.port(), "ann", "cairn").expect("a session");
+        // Maintenance may pack the edited key at any time.
+        ann.ok("set default_transaction_isolation = 'read committed'");
+        let keys = "select string_agg(distinct convert_from(key, 'UTF8'), ' ') from redis.hash";
+        assert_eq!(ann.ok(keys).value(), "a:h r:big");
+        assert_eq!(admin.ok(&format!("begin; set local role reader; {keys}")).value(), "a:h r:big");
+        admin.ok("rollback");
+        for hidden in ["edits", "stream", "stream_group", "stream_consumer", "stream_pending"] {
+            assert_eq!(ann.ok(&format!("select count(*) from redis.{hidden}")).value(), "0", "{hidden}");
+        }
+        assert_eq!(ann.ok("select value is null from redis.member('b:h', 'g')").value(), "t");
+        assert_eq!(ann.ok("select distinct convert_from(origin, 'UTF8') from redis.nodes").text(), "r:big");
+        ann.ok("delete from redis.nodes; update redis.nodes set items = ''; delete from redis.edits;
+            delete from redis.stream_group; delete from redis.hash where key <> 'a:h'");
+        assert_eq!(ann.err("insert into redis.garbage select origin, collection from redis.nodes limit 1"), "42501");
+        assert_eq!(ann.err("insert into redis.edits values ('b:h', 'x', 'x', 'x', null, 1)"), "42501");
+        assert_eq!(redis.run("hgetall b:h; hstrlen b:big field599; hstrlen r:big field0"), "[f v g w]; 50; 50");
+        assert_eq!(redis.run("xpending b:x g"), "[1 1-0 1-0 [[c 1]]]");
+
+        // Her commands and her SQL still reach her own keys.
+        let mut own = connect(port);
+        assert_eq!(own.run("auth ann any; hgetall b:h; hstrlen r:big field7"), "OK; []; 50");
+        assert_eq!(own.run(&format!("hset a:1{many}; rename a:1 a:2; copy a:2 a:3; hdel a:2 field5")), "600; OK; 1; 1");
+        ann.ok("insert into redis.hash (key, field, value) values ('a:2', 'new', '1')");
+        assert_eq!(
+            own.run("hset a:2 field6 x; hget a:2 field6; hget a:2 new; hlen a:2; del a:2 a:3"),
+            "0; x; 1; 600; 2"
+        );
+        let groups = "xadd a:x 1-0 f v; xgroup create a:x g 0; xreadgroup group g c streams a:x >; del a:x";
+        assert_eq!(own.run(groups), "1-0; OK; [[a:x [[1-0 [f v]]]]]; 1");
+        assert_eq!(admin.ok("select count(*) from redis.stream_group").value(), "1");
+    }
+}

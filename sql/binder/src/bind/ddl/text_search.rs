@@ -56,6 +56,7 @@ fn undefined(kind: &str, name: &ObjectName) -> SqlError {
 fn resolve(binder: &Binder<'_>, kind: &str, name: &ObjectName) -> Result<u32, SqlError> {
     let ty = if kind == CONFIGURATION { TypeId::REGCONFIG } else { TypeId::REGDICTIONARY };
     let text = Vec::from_iter(name.parts.iter().map(|part| quote_ident(&part.text))).join(".");
+    binder.check_named_schema(&text)?;
     if let Datum::Oid(oid) = io::input(binder.context, Type::plain(ty), &text)? {
         Ok(oid)
     } else {

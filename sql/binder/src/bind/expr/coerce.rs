@@ -162,6 +162,10 @@ fn read_literal(binder: &mut Binder<'_>, text: &std::sync::Arc<str>, to: Type, p
         return Ok(Expr::Const(Datum::Text(text.clone()), plain));
     }
     binder.flags.session |= depends_on_session(to.id, text);
+    // The names in stored text were resolved when it was defined.
+    if Binder::is_name_type(to.id) && !binder.is_stored_text() {
+        binder.check_named_schema(text).map_err(|error| error.at(pos + 1))?;
+    }
     let value = input_value(binder.context, text, to).map_err(|error| error.at(pos + 1))?;
     rewrite_literal(binder, text, pos, &value, to);
     Ok(Expr::Const(value, plain))

@@ -133,13 +133,13 @@ fn bind_relation_item(
     {
         return bind_relation_item(binder, view, name, alias);
     }
+    check_columns(binder, relation, Privileges::SELECT, &[])?;
     if let Relation::System(system) = relation
         && binder.view_edits.is_none()
         && let Some(view) = cairn_sql_catalog::subscriptions::relation(binder.catalog, system.name)
     {
         return bind_relation_item(binder, view, name, alias);
     }
-    check_columns(binder, relation, Privileges::SELECT, &[])?;
     let (item, scope) = match relation {
         // Without its partition key, the table is scanned in its own spaces, which are empty.
         Relation::Table(table) if name.only && table.is_partitioned() => {

@@ -12,11 +12,13 @@
 pub(super) mod cell_expiry;
 mod expiry;
 pub(super) mod reads;
+mod redis_members;
 pub(super) mod writes;
 
 use std::sync::Arc;
 
 use cairn_sql_catalog::policy::{Policy, PolicyCommand, PolicyCondition, RowSecurity};
+use cairn_sql_catalog::redis_keyspace::{KeyLink, keys_of};
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_parser::lexer::token::Pos;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
@@ -44,18 +46,30 @@ pub(crate) struct SecuredTable {
     table: Arc<Table>,
     /// The roles that applied where the table was named.
     scope: Scope,
-    /// The policies for that role, whatever their command, sorted by name. `None` if only expiry hides rows.
+    /// The policies for that role, whatever their command, sorted by name. `None` if they do not restrict it.
     policies: Option<Vec<Arc<Policy>>>,
+    /// Set if the rows belong to Redis keys whose policies restrict that role.
+    key_link: Option<KeyLink>,
     is_past: bool,
 }
 
 /// A condition that a row must satisfy, with the name of its policy if that is restrictive.
 type Requirement = (Option<String>, Expr);
 
+/// Returns whether policies restrict the text being bound in its use of a table.
+pub(super) fn has_row_security(binder: &Binder<'_>, table: &Table) -> Result<bool, SqlError> {
+    Ok(active_row_security(binder, table)?.is_some() || active_key_link(binder, table)?.is_some())
+}
+
+fn active_key_link(binder: &Binder<'_>, table: &Table) -> Result<Option<KeyLink>, SqlError> {
+    let Some((keys, link)) = keys_of(binder.catalog, table) else { return Ok(None) };
+    Ok(active_row_security(binder, keys)?.map(|_| link))
+}
+
 /// Returns a table's row-level security if it restricts the text being bound. Raises 42501 if it does so while
 /// `row_security` is off.
-pub(super) fn active_row_security<'a>(binder: &Binder<'a>, table: &Table) -> Result<Option<&'a RowSecurity>, SqlError> {
-    let (catalog, who) = (binder.catalog, binder.checked_role());
+fn active_row_security<'a>(binder: &Binder<'a>, table: &Table) -> Result<Option<&'a RowSecurity>, SqlError> {
+    let (catalog, who) = (binder.catalog, binder.policy_subject());
     let active = catalog.active_row_security(&binder.settings.shared, who, table.oid);
     let active = active.filter(|_| binder.view_edits.is_none());
     if active.is_none() || binder.settings.row_security {
@@ -73,16 +87,19 @@ impl SecuredTable {
         if binder.settings.expiring_table == Some(table.oid) {
             return Ok(None);
         }
+        let key_link = active_key_link(binder, table)?;
+        binder.flags.has_policies |= key_link.is_some();
         let Some(security) = active_row_security(binder, table)? else {
             let expires = table.expiry_column().is_some() && binder.view_edits.is_none();
-            return Ok(expires.then(|| Self {
+            return Ok((expires || key_link.is_some()).then(|| Self {
                 table: table.clone(),
                 scope: binder.access_scope(),
                 policies: None,
+                key_link,
                 is_past: false,
             }));
         };
-        let who = binder.checked_role();
+        let who = binder.policy_subject();
         let policies: Vec<_> = security.policies.iter().filter(|policy| policy.applies_to(who)).cloned().collect();
         let calls_routine = policies.iter().any(|policy| policy.called_routines().next().is_some());
         if calls_routine && security.past_routines_are_current == Some(false) {
@@ -90,15 +107,26 @@ impl SecuredTable {
         }
         binder.flags.has_policies = true;
         let is_past = security.past_routines_are_current.is_some();
-        Ok(Some(Self { table: table.clone(), scope: binder.access_scope(), policies: Some(policies), is_past }))
+        Ok(Some(Self {
+            table: table.clone(),
+            scope: binder.access_scope(),
+            policies: Some(policies),
+            key_link,
+            is_past,
+        }))
+    }
+
+    /// Returns whether only expiry hides rows.
+    fn only_expires(&self) -> bool {
+        self.policies.is_none() && self.key_link.is_none()
     }
 
     /// Restricts a condition to the visible rows of `rel`. Only policies need a guard, which may prevent an index scan.
     fn restrict(&self, filter: Option<Expr>, visible: Expr, rel: RelId) -> Expr {
         let filter = filter.map(|filter| cell_expiry::add_index_conditions(&self.table, rel, filter));
-        match self.policies {
-            Some(_) => restrict(filter, visible, rel),
-            None => all_of(std::iter::once(visible).chain(filter).collect()),
+        match self.only_expires() {
+            false => restrict(filter, visible, rel),
+            true => all_of(std::iter::once(visible).chain(filter).collect()),
         }
     }
 
@@ -111,8 +139,11 @@ impl SecuredTable {
         command: PolicyCommand,
         is_new_row: bool,
     ) -> Result<Vec<Requirement>, SqlError> {
-        let Some(policies) = &self.policies else { return Ok(Vec::new()) };
         let (mut permissive, mut restrictive) = (Vec::new(), Vec::new());
+        if let Some(link) = self.key_link {
+            restrictive.push((None, redis_members::bind_key_access(binder, self, link, rel, command)?));
+        }
+        let Some(policies) = &self.policies else { return Ok(restrictive) };
         for policy in policies.iter().filter(|policy| [PolicyCommand::All, command].contains(&policy.command)) {
             let Some(condition) = policy.check.as_ref().filter(|_| is_new_row).or(policy.using.as_ref()) else {
                 continue;
@@ -134,7 +165,7 @@ impl SecuredTable {
     /// Binds the condition under which all of these commands see an existing row.
     fn filter(&self, binder: &mut Binder<'_>, rel: RelId, commands: &[PolicyCommand]) -> Result<Expr, SqlError> {
         let mut all = Vec::from_iter(expiry::bind_not_expired(binder, &self.table, rel)?);
-        for command in commands {
+        for command in commands.iter().chain(self.scope.reads_for_update.then_some(&PolicyCommand::Update)) {
             for (_, expr) in self.requirements(binder, rel, *command, false)? {
                 if !all.iter().any(|known| crate::walk::alike(known, &expr)) {
                     all.push(expr);

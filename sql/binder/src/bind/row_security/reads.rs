@@ -119,7 +119,7 @@ fn secure_items(
         let commands = &[PolicyCommand::Select, PolicyCommand::Update][..1 + usize::from(is_locked)];
         let is_hidden = |column| matches!(column, ROW_ID_COLUMN | PARTITION_OID_COLUMN);
         let reads_row_id = binder.level().uses.iter().any(|(own, column, _)| *own == rel && is_hidden(*column));
-        if table.policies.is_none() && !is_nullable {
+        if table.only_expires() && !is_nullable {
             *filter = Some(table.restrict(filter.take(), table.filter(binder, rel, commands)?, rel));
             continue;
         }

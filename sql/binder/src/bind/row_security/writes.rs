@@ -71,7 +71,7 @@ impl TargetPolicies {
 
     /// Adds the checks of an INSERT. ON CONFLICT DO UPDATE fails for a row that it may not change.
     pub(crate) fn secure_insert(&self, binder: &mut Binder<'_>, insert: &mut Insert) -> Result<(), SqlError> {
-        if self.table.policies.is_none() {
+        if self.table.only_expires() {
             return Ok(());
         }
         insert.checks.extend(self.checks(binder, Event::Insert)?);
@@ -95,7 +95,7 @@ impl TargetPolicies {
             merge.skip_hidden_rows(&visible);
             merge.on = self.table.restrict(Some(merge.on.clone()), visible, self.rel);
         }
-        if self.table.policies.is_none() {
+        if self.table.only_expires() {
             return Ok(());
         }
         let is_matched = Expr::IsNull { arg: Box::new(key_of(&merge.table, self.rel).remove(0)), negated: true };

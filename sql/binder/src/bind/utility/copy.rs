@@ -77,7 +77,7 @@ pub(super) fn bind_copy(binder: &mut Binder<'_>, syntax: &CopySyntax) -> Result<
                 .map(|relation| check_columns(binder, relation, wanted, &columns))
                 .transpose()?;
             // COPY TO runs a SELECT, which applies the policies.
-            if crate::bind::row_security::active_row_security(binder, &table)?.is_some() && syntax.from {
+            if crate::bind::row_security::has_row_security(binder, &table)? && syntax.from {
                 let error = SqlError::unsupported_message("COPY FROM not supported with row-level security");
                 return Err(error.hint("Use INSERT statements instead."));
             }

@@ -98,7 +98,7 @@ pub(super) fn bind_utility(binder: &mut Binder<'_>, syntax: &UtilitySyntax) -> R
         }
         UtilitySyntax::DeclareChanges { name, table } => {
             let table = resolve_table(binder, table)?;
-            if super::row_security::active_row_security(binder, &table)?.is_some() {
+            if super::row_security::has_row_security(binder, &table)? {
                 return Err(SqlError::unsupported("a cursor for changes under row-level security"));
             }
             if table.is_partitioned() {
