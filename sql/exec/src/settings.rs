@@ -72,6 +72,8 @@ pub struct Decoded {
     pub read_only: bool,
     /// `default_transaction_read_only`.
     prefers_read_only: bool,
+    /// `cairn.run_as_owner`.
+    pub(crate) runs_as_owner: bool,
     /// `cairn.read_only`.
     forbids_writes: bool,
     /// `lock_timeout` in milliseconds, 0: none.
@@ -535,6 +537,7 @@ impl Decoded {
             forbids_writes: false,
             lock_timeout_ms: 0,
             replica: false,
+            runs_as_owner: false,
             statement_timeout_ms: 0,
             idle_in_transaction_timeout_ms: 0,
             idle_session_timeout_ms: 0,
@@ -590,6 +593,7 @@ impl Decoded {
                 self.forbids_writes = value == "on";
                 self.read_only = self.prefers_read_only || self.forbids_writes;
             }
+            "cairn.run_as_owner" => self.runs_as_owner = value == "on",
             "session_replication_role" => self.replica = value == "replica",
             "lock_timeout" => self.lock_timeout_ms = parse_duration_ms(value)?,
             "statement_timeout" => self.statement_timeout_ms = parse_duration_ms(value)?,

@@ -70,7 +70,7 @@ pub async fn call_procedure(
     if *oid == query_rows::ROUTINE {
         let [Datum::Text(text), ..] = args else { return Ok(Datum::Null) };
         StackGuard::new().check()?;
-        let _deadline = backend.share_deadline(deadline);
+        let (_deadline, _switch) = (backend.share_deadline(deadline), RoleSwitch::for_routine(backend));
         let prepared = Box::pin(spi::prepare(backend, text)).await?;
         let Some(query) = prepared.query() else {
             return Err(SqlError::unsupported_message("the argument of the function must be a query").into());
@@ -177,7 +177,7 @@ pub(crate) async fn enter_routine(
     applied?;
     let owner = routine.definer.then(|| backend.catalog().owner(class::FUNCTION, routine.oid()));
     let call = RoutineCall {
-        _definer: owner.map(|owner| RoleSwitch::definer(backend, owner)),
+        _definer: owner.map(|owner| RoleSwitch::definer(backend, owner)).or_else(|| RoleSwitch::for_routine(backend)),
         settings: backend.settings.mark(),
         transition_tables: backend.activity.transition_tables.take(),
     };

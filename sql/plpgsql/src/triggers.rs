@@ -2,9 +2,12 @@
 //! defers constraint triggers and calls the functions in the order of the triggers' names.
 
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Instant;
 
+use cairn_sql_catalog::trigger::Trigger;
 use cairn_sql_exec::auth::role_switch::RoleSwitch;
+use cairn_sql_exec::auth::table_owner;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::core::activity::SessionActivity;
 use cairn_sql_exec::failure::Failure;
@@ -34,6 +37,16 @@ impl Drop for ActionDepth {
     }
 }
 
+/// A replica that takes rows as they are fires no trigger, because it also receives what the triggers have written.
+fn enabled_triggers<'e>(
+    backend: &Backend,
+    event: &'e TriggerEvent,
+) -> impl Iterator<Item = &'e Arc<Trigger>> + use<'e> {
+    let is_replica = backend.settings.decoded().replica;
+    let is_exact_copy = is_replica && backend.settings.is_restoring();
+    event.triggers(is_replica).filter(move |_| !is_exact_copy)
+}
+
 /// Fires the triggers of an event. Returns the row that BEFORE ROW or INSTEAD OF triggers returned, which is empty for a
 /// deletion, or `None` if they skip it.
 pub async fn fire_triggers(
@@ -42,7 +55,11 @@ pub async fn fire_triggers(
     deadline: Option<Instant>,
 ) -> Result<Option<Vec<Datum>>, Failure> {
     let (mut frame, implicit) = (Frame::default(), control::enter_implicit_block(backend));
+    let owner = table_owner::enter_table(backend, &event.table);
     let result = call_triggers(backend, event, deadline, &mut frame).await;
+    if let Some(owner) = owner {
+        owner.leave(backend);
+    }
     control::leave_implicit_block(backend, implicit);
     frame::defer_frame_messages(backend, &mut frame);
     result
@@ -55,7 +72,7 @@ async fn call_triggers(
     frame: &mut Frame,
 ) -> Result<Option<Vec<Datum>>, Failure> {
     let _owner = RoleSwitch::for_triggers(backend, &event);
-    let triggers: Vec<_> = event.triggers(backend.settings.decoded().replica).cloned().collect();
+    let triggers: Vec<_> = enabled_triggers(backend, &event).cloned().collect();
     for trigger in &triggers {
         if trigger.constraint.is_some() {
             // A deferred trigger fires during the commit, which cannot be handed over.
@@ -84,11 +101,12 @@ pub async fn select_triggers(
     deadline: Option<Instant>,
 ) -> Result<Vec<u32>, Failure> {
     let (mut frame, implicit) = (Frame::default(), control::enter_implicit_block(backend));
+    let owner = table_owner::enter_table(backend, &event.table);
     let result = async {
         let _owner = event.is_action.then(|| RoleSwitch::for_action(backend, &event.table));
         let _depth = ActionDepth::enter(&backend.activity, &event);
         let mut selected = Vec::new();
-        for trigger in event.triggers(backend.settings.decoded().replica) {
+        for trigger in enabled_triggers(backend, &event) {
             if CompiledTrigger::get(backend, trigger, &event.table)?
                 .holds(backend, &event, deadline, &mut frame)
                 .await?
@@ -99,6 +117,9 @@ pub async fn select_triggers(
         Ok(selected)
     }
     .await;
+    if let Some(owner) = owner {
+        owner.leave(backend);
+    }
     control::leave_implicit_block(backend, implicit);
     frame::defer_frame_messages(backend, &mut frame);
     result

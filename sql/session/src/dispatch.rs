@@ -11,6 +11,7 @@ use cairn_sql_distributed::schema::propagate;
 use cairn_sql_distributed::transaction::{follower_reads, move_cursors, snapshot};
 use cairn_sql_exec::audit::record_statement;
 use cairn_sql_exec::auth::redact::redact;
+use cairn_sql_exec::auth::table_owner;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Severity};
 use cairn_sql_exec::core::activity;
@@ -67,6 +68,11 @@ pub(crate) async fn authorize_and_run(
     }
     check_not_failed(&backend.state, &prepared)?;
     send_binder_notices(&prepared, client);
+    let mut owner = None;
+    if table_owner::applies(backend) && table_owner::is_write(&prepared) {
+        prepared = Box::pin(revalidate::rebind_if_stale(backend, prepared)).await?;
+        owner = table_owner::enter_write(backend, &prepared)?;
+    }
     let Some(statement) = prepared.statement() else { return Ok(Completed::Empty) };
     authorize(backend, statement)?;
     if backend.core.slots().has_log() {
@@ -82,6 +88,9 @@ pub(crate) async fn authorize_and_run(
         Statement::Utility(_) => utility::run_utility(backend, prepared.clone(), params, options, client).await,
         _ => run_data_statement(backend, prepared.clone(), params, options, client).await,
     };
+    if let Some(owner) = owner {
+        owner.leave(backend);
+    }
     statements::send_deferred_notices(backend, client);
     if done.is_ok() {
         backend.check_quotas()?;

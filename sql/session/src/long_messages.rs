@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use cairn_sql_distributed::participant::setup;
+use cairn_sql_exec::auth::table_owner::InputScope;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Format, Formats};
 use cairn_sql_exec::core::Core;
@@ -128,7 +129,10 @@ impl Session {
             let values = values.iter().map(|value| value.clone().map(|range| &message[range]));
             read_params(context, &types, values, |index| formats[index], is_participant)
         };
+        let current = portal::plan_for_owner(backend, &statement);
+        let owner = current.map(|prepared| InputScope::for_parameters(backend, &prepared)).transpose()?;
         let params = offload::run_on_pool(backend, backend.statement_deadline(), read).await??;
+        drop(owner);
         portal::store_portal(backend, portal, statement, params, result_formats)
     }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use cairn_sql_binder::tree::Statement as BoundStatement;
 use cairn_sql_binder::utility::Utility;
 use cairn_sql_distributed::participant::setup;
+use cairn_sql_exec::auth::table_owner::{self, InputScope};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Format, Formats};
 use cairn_sql_exec::execute::sinks::row_bytes;
@@ -123,6 +124,8 @@ impl Session {
         let statement =
             check_bind(backend.session_state.get(), &backend.state, portal, statement, count, &result_formats)?;
         admit_bind(backend, portal, &statement)?;
+        let current = plan_for_owner(backend, &statement);
+        let owner = current.map(|prepared| InputScope::for_parameters(backend, &prepared)).transpose()?;
         let types = &statement.params;
         let encoding = backend.encoding();
         let format = |index| formats.of(index);
@@ -133,6 +136,7 @@ impl Session {
                 false => read_encoded_params(context, types, values, format, encoding),
             })?,
         };
+        drop(owner);
         store_portal(backend, portal, statement, params, result_formats)
     }
 
@@ -167,6 +171,12 @@ impl Session {
         backend.session_state.get_mut().portals.remove(name);
         backend.session_state.get_mut().cursors.remove(name);
     }
+}
+
+/// Returns the current plan of a statement whose parameters must be read as the owner of its target.
+#[inline]
+pub(crate) fn plan_for_owner(backend: &mut Backend, statement: &NamedStatement) -> Option<Rc<Prepared>> {
+    table_owner::applies(backend).then(|| replan::revalidate_statement(backend, statement))
 }
 
 fn prepare_for_parse(

@@ -15,10 +15,11 @@ use std::time::Instant;
 use cairn_sql_catalog::bucket_hash::check_bucket_hashes;
 use cairn_sql_catalog::expiry::check_expiring_tables;
 use cairn_sql_catalog::routine::called_routines;
-use cairn_sql_catalog::schema::Table;
+use cairn_sql_catalog::schema::{Index, Table};
 use cairn_sql_catalog::sequence::Position;
 use cairn_sql_catalog::{Edit, Oid, object_locks, shared_placement};
-use cairn_sql_exec::auth::role_switch::RoleSwitch;
+use cairn_sql_exec::auth::role_switch::RestrictedScope;
+use cairn_sql_exec::auth::table_owner;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Severity};
 use cairn_sql_exec::client_ref::ClientRef;
@@ -207,12 +208,6 @@ async fn try_catalog_changes(
                 Task::Check { table, check } if called_routines(&check.expression).next().is_some() => {
                     all.checks.push((table.oid, check.oid));
                 }
-                // An index can call functions of the table's owner.
-                Task::FillIndex { table, .. } if backend.settings.is_restoring() => {
-                    let owner = backend.catalog().action_role(table);
-                    let _switch = owner.map(|owner| RoleSwitch::restricted(backend, owner));
-                    run_ddl_task(backend, task, deadline).await?;
-                }
                 // VALIDATE CONSTRAINT: writers have enforced the constraint since before the snapshot.
                 _ if is_beside_writers => {
                     let outer = backend.with_txn(|_, txn| txn.set_view(Some(txn.current_view().unrecorded())));
@@ -339,10 +334,24 @@ pub(crate) async fn run_ddl_task(
     deadline: Option<Instant>,
 ) -> Result<(), Interruption> {
     progress::begin_task(&backend.core, &backend.activity, task);
-    if Box::pin(super::parallel::try_run(backend, task, deadline)).await? {
-        return Ok(());
+    let owner = match task {
+        Task::FillIndex { table, index } => enter_index_build(backend, table, index),
+        _ => task.source().and_then(|table| table_owner::enter_table(backend, table)),
+    };
+    let done = match Box::pin(super::parallel::try_run(backend, task, deadline)).await {
+        Ok(false) => run_steps(backend, |backend, place| step_ddl_task(backend, task, place), deadline).await,
+        done => done.map(drop),
+    };
+    if let Some(owner) = owner {
+        owner.leave(backend);
     }
-    run_steps(backend, |backend, place| step_ddl_task(backend, task, place), deadline).await
+    done
+}
+
+/// As in PostgreSQL, an index is built as the table's owner, who chose its expressions.
+pub(super) fn enter_index_build(backend: &Backend, table: &Table, index: &Index) -> Option<RestrictedScope> {
+    let owner = backend.catalog().action_role(table).filter(|_| index.texts().next().is_some())?;
+    Some(RestrictedScope::enter(backend, owner))
 }
 
 /// Repeats a step of a table scan until it is done.

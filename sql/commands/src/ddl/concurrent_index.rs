@@ -274,7 +274,12 @@ impl IndexBuilds {
                     update_indexes(&mut data, &build.table, &build.indexed, &changed, place)
                 })
             };
-            apply::run_steps(backend, step, deadline).await.map_err(Interruption::into_failure)?;
+            let owner = apply::enter_index_build(backend, &build.table, &build.table.indexes[0]);
+            let updated = apply::run_steps(backend, step, deadline).await;
+            if let Some(owner) = owner {
+                owner.leave(backend);
+            }
+            updated.map_err(Interruption::into_failure)?;
             backend.core.with_shard(|shard| shard.abort(std::mem::replace(&mut build.indexed, newest)));
             while let Some(kept) = changed.len().checked_sub(CHANGES_PER_STEP) {
                 changed.truncate(kept);

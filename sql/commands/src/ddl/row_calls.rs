@@ -9,6 +9,7 @@ use cairn_sql_binder::tree::{Body, Distinct, Expr, FromItem, OutputColumn, Query
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::inheritance::is_parent;
 use cairn_sql_catalog::schema::Table;
+use cairn_sql_exec::auth::table_owner;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::execute::stages;
 use cairn_sql_exec::failure::{Failure, txn_error};
@@ -126,15 +127,21 @@ fn validate_check_future(
             backend.qualified_table_name(table),
             check.expression
         );
-        let violations = if table.clusters.is_empty() {
-            run_internal(backend, &text, &[], &[], deadline).await?
-        } else {
+        let owner = table_owner::enter_table(backend, table);
+        let find_violations = async {
+            if table.clusters.is_empty() {
+                return run_internal(backend, &text, &[], &[], deadline).await;
+            }
             let prepared = prepare::prepare_one(backend, &text, &[])?;
             let query =
                 prepared.query().cloned().ok_or_else(|| SqlError::internal("validation query is not a query"))?;
-            stages::run_distributed_query(backend, query, &prepared, &[], deadline).await?
+            stages::run_distributed_query(backend, query, &prepared, &[], deadline).await
         };
-        if violations.is_empty() {
+        let violations = find_violations.await;
+        if let Some(owner) = owner {
+            owner.leave(backend);
+        }
+        if violations?.is_empty() {
             return Ok(());
         }
         let message =

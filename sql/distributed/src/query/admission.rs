@@ -14,6 +14,7 @@ use cairn_sql_catalog::routine::Language;
 use cairn_sql_catalog::schema::{Column, ForeignKey, Relation, Table};
 use cairn_sql_catalog::trigger::Event;
 use cairn_sql_catalog::{Catalog, Oid};
+use cairn_sql_exec::auth::table_owner;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::execute::modify;
 use cairn_sql_exec::functions::placement::needs_catalog_shard;
@@ -53,6 +54,10 @@ pub enum Admission {
 /// Classifies a statement that is bound to the current catalog.
 pub fn admission(backend: &mut Backend, prepared: &Prepared) -> Admission {
     if !backend.core.can_delegate_keys() && may_delegate_keys(&backend.catalog(), prepared) {
+        return Admission::HandOver;
+    }
+    // A session cannot move while its role is switched.
+    if table_owner::needs_scope(backend, prepared) {
         return Admission::HandOver;
     }
     *prepared.attachment(|| classify(backend, prepared))

@@ -366,6 +366,8 @@ pub(crate) fn open_internal_session(core: &Rc<Core>, name: &str, database: &str)
     let settings = [
         ("application_name", name),
         ("default_transaction_isolation", "read committed"),
+        // A database's owner can store a path that puts other functions before the built-in ones.
+        ("search_path", "pg_catalog, public"),
         // Defaults that are meant for clients must not stop background work.
         ("default_transaction_read_only", "off"),
         ("statement_timeout", "0"),

@@ -116,8 +116,9 @@ pub(crate) fn privileges_stamp(backend: &Backend) -> u64 {
     if backend.binds_as_owner {
         return 0;
     }
-    let (shared, switched) =
-        (backend.shared_catalog(), backend.activity.switched.borrow().as_ref().map(|own| own.role));
+    let shared = backend.shared_catalog();
+    let switched =
+        backend.activity.switched.borrow().as_ref().map(|own| (own.role, own.caller.as_ref().map(|it| it.role)));
     let inputs =
         (backend.settings.decoded().stamps.binding(), backend.activity.role.get(), switched, backend.expiring_table);
     let mut cached = backend.connection.privileges_stamp.borrow_mut();
@@ -130,10 +131,13 @@ pub(crate) fn privileges_stamp(backend: &Backend) -> u64 {
 /// The last result of [`privileges_stamp`], which each statement needs several times.
 pub(crate) struct CachedStamp {
     shared: Arc<Shared>,
-    /// The settings that name roles, the authenticated role, the switched role and the expiring table.
-    inputs: (u64, Oid, Option<Oid>, Option<Oid>),
+    /// The settings that name roles, the authenticated role, the role switch and the expiring table.
+    inputs: (u64, Oid, Option<SwitchKey>, Option<Oid>),
     stamp: u64,
 }
+
+/// The switched role, and the caller whose privileges the statement keeps.
+type SwitchKey = (Oid, Option<Oid>);
 
 fn hash_privileges(backend: &Backend) -> u64 {
     use std::hash::{Hash, Hasher};
@@ -144,7 +148,7 @@ fn hash_privileges(backend: &Backend) -> u64 {
         return 0;
     }
     let mut hasher = rustc_hash::FxHasher::default();
-    (&who.identity, &who.name, backend.expiring_table).hash(&mut hasher);
+    (&who.identity, &who.name, backend.expiring_table, super::table_owner::caller(backend)).hash(&mut hasher);
     hasher.finish() | 1
 }
 

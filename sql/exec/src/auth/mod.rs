@@ -6,3 +6,5 @@ pub mod redact;
 #[doc(hidden)]
 pub mod reserved;
 pub mod role_switch;
+#[doc(hidden)]
+pub mod table_owner;

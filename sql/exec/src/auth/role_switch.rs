@@ -7,6 +7,8 @@
 //! | SECURITY DEFINER routine | its owner | [`RoleSwitch::definer`] |
 //! | referential action | the referencing table's owner | `for_action` |
 //! | REFRESH MATERIALIZED VIEW | the view's owner | [`RestrictedScope`] |
+//! | an index build | the table's owner | [`RestrictedScope`] |
+//! | a write of a worker or a tool | the table's owner | `table_owner` |
 //! | a plugin's handler | its caller, or the plugin's role instead of a superuser | [`RestrictedScope`] |
 //! | a trigger that any of these has queued | the same role, unless that gains privileges | `for_queued` |
 //!
@@ -15,6 +17,7 @@
 use std::rc::Rc;
 
 use cairn_sql_catalog::Oid;
+use cairn_sql_catalog::role::Identity;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_short::TriggerEvent;
 
@@ -30,6 +33,8 @@ pub(crate) struct SwitchedRole {
     /// A security-restricted operation is in progress. It runs another role's code without the user having called
     /// that code, so it must leave no state in the session.
     pub(crate) restricted: bool,
+    /// The user whose privileges on relations the running statement keeps. See [`super::table_owner`].
+    pub(crate) caller: Option<Identity>,
 }
 
 /// Restores the previous current user when it is dropped.
@@ -42,19 +47,40 @@ pub struct RoleSwitch {
 impl RoleSwitch {
     /// For a SECURITY DEFINER routine.
     pub fn definer(backend: &Backend, role: Oid) -> Self {
-        Self::enter(backend, role, is_restricted(&backend.activity))
+        Self::enter(backend, role, is_restricted(&backend.activity), None)
     }
 
     /// For a security-restricted operation.
     pub fn restricted(backend: &Backend, role: Oid) -> Self {
-        Self::enter(backend, role, true)
+        Self::enter(backend, role, true, None)
+    }
+
+    /// For a statement of `caller` that runs as the owner of a table.
+    pub(super) fn for_table_owner(backend: &Backend, owner: Oid, caller: Identity) -> Self {
+        Self::enter(backend, owner, true, Some(caller))
+    }
+
+    /// For a routine or query that such a statement calls. It has only the owner's privileges.
+    #[doc(hidden)]
+    #[inline]
+    pub fn for_routine(backend: &Backend) -> Option<Self> {
+        let mut switched = backend.activity.switched.borrow_mut();
+        let own = switched.as_mut().filter(|own| own.caller.is_some())?;
+        let outer = Some(own.clone());
+        own.caller = None;
+        Some(Self { activity: backend.activity.clone(), outer })
+    }
+
+    /// For code that a statement reaches through another role's object.
+    pub(crate) fn indirect(backend: &Backend, role: Oid) -> Self {
+        Self::enter(backend, role, is_restricted(&backend.activity) || backend.settings.decoded().runs_as_owner, None)
     }
 
     /// For a referential action that changes `table`. Returns `None` if the current user stays.
     #[doc(hidden)]
     pub fn for_action(backend: &Backend, table: &Table) -> Option<Self> {
         let owner = backend.catalog().action_role(table)?;
-        (owner != backend.session_identity().identity.role).then(|| Self::definer(backend, owner))
+        (owner != backend.session_identity().identity.role).then(|| Self::indirect(backend, owner))
     }
 
     /// For the triggers of an event.
@@ -75,13 +101,13 @@ impl RoleSwitch {
         gives_up_privileges.then(|| Self::definer(backend, role))
     }
 
-    fn enter(backend: &Backend, role: Oid, restricted: bool) -> Self {
+    fn enter(backend: &Backend, role: Oid, restricted: bool, caller: Option<Identity>) -> Self {
         let (activity, catalog) = (backend.activity.clone(), backend.catalog());
         let name = match backend.shared_catalog().role_by_oid(role) {
             Some(role) => role.name.clone(),
             None => backend.session_facts(&catalog).get().role_name(role).unwrap_or_default(),
         };
-        let outer = activity.switched.replace(Some(SwitchedRole { role, name, restricted }));
+        let outer = activity.switched.replace(Some(SwitchedRole { role, name, restricted, caller }));
         Self { activity, outer }
     }
 }
@@ -96,18 +122,24 @@ impl Drop for RoleSwitch {
 #[doc(hidden)]
 #[must_use = "leave the scope with it"]
 pub struct RestrictedScope {
-    _switch: RoleSwitch,
+    _switch: Option<RoleSwitch>,
     settings: SettingsMark,
 }
 
 impl RestrictedScope {
     /// Makes `role` the current user.
     pub fn enter(backend: &Backend, role: Oid) -> Self {
-        Self { _switch: RoleSwitch::restricted(backend, role), settings: backend.settings.mark() }
+        Self::new(backend, Some(RoleSwitch::restricted(backend, role)))
+    }
+
+    pub(super) fn new(backend: &Backend, switch: Option<RoleSwitch>) -> Self {
+        Self { _switch: switch, settings: backend.settings.mark() }
     }
 
     /// Restores the current user and all settings.
     pub fn leave(self, backend: &mut Backend) {
+        // Queued changes would otherwise take effect after the operation, as the outer user.
+        backend.statement.set_config.take();
         for (name, _) in backend.settings.rollback_to(self.settings) {
             assign::defer_parameter_status(backend, name);
         }

@@ -208,7 +208,7 @@ async fn call_as_role(backend: &mut Backend, args: &[Datum], deadline: Option<In
     let [args @ .., Datum::Oid(role)] = args else {
         return Err(SqlError::internal("function call has no role argument").into());
     };
-    let _switch = RoleSwitch::definer(backend, Oid(*role));
+    let _switch = RoleSwitch::indirect(backend, Oid(*role));
     // The planner of a referential action does not know the role's memberships.
     let catalog = backend.catalog();
     if let Some(Datum::Oid(oid)) = args.first()

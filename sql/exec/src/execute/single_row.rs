@@ -56,7 +56,9 @@ impl<'a> SingleRowRun<'a> {
         let is_local = !(backend.core.has_remote_tiers()
             || backend.core.is_reader()
             || in_doubt::has_in_doubt_transactions(backend));
-        let is_usual = !backend.is_failed() && backend.settings.decoded().executor == Executor::Auto;
+        let is_usual = !backend.is_failed()
+            && backend.settings.decoded().executor == Executor::Auto
+            && !crate::auth::table_owner::needs_scope(backend, prepared);
         (is_local && is_usual && !needs_session).then_some(Self { backend, prepared, plan })
     }
 

@@ -47,6 +47,11 @@ impl<'a> LazyFacts<'a> {
         Self { core, catalog, settings, activity, modes, uncommitted_shared, facts: OnceCell::new() }
     }
 
+    /// Returns a copy that has not built its facts yet.
+    pub(super) fn afresh(&self) -> Self {
+        Self { uncommitted_shared: self.uncommitted_shared.clone(), facts: OnceCell::new(), ..*self }
+    }
+
     /// Returns the facts, building them on first use.
     pub fn get(&self) -> &Arc<Facts> {
         self.facts.get_or_init(|| Arc::new(self.make()))

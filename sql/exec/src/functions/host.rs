@@ -26,7 +26,7 @@ use rustc_hash::FxHashMap;
 
 use crate::auth::current_role::role_switch_error;
 use crate::auth::parameters::check_parameter;
-use crate::auth::reserved;
+use crate::auth::{reserved, table_owner};
 use crate::backend::Backend;
 use crate::core::Core;
 use crate::core::dirty_bytes::DirtyBytes;
@@ -330,6 +330,13 @@ impl Host for SessionHost<'_> {
         if self.is_moving_rows() || self.facts.settings().is_restoring() {
             return Ok(value);
         }
+        if matches!(self.offload_policy, OffloadPolicy::Reject)
+            && let Some(_owner) = table_owner::DomainSwitch::enter(&self.facts, self.catalog, domain)
+        {
+            // The cached facts name the outer user, and the check must not change the session's settings.
+            let host = SessionHost { facts: self.facts.afresh(), set_config: &RefCell::default(), ..*self };
+            return host.check_domain(domain, value, &EvalContext { host: &host, ..*context });
+        }
         // The checks have no call log, so they cannot be resumed.
         let can_suspend = std::mem::take(&mut self.set_config.borrow_mut().can_suspend);
         let checked = self.core.domains.check(self.catalog, domain, value, context);
@@ -522,7 +529,10 @@ impl Host for PoolHost {
     }
 
     fn check_domain(&self, domain: TypeId, value: Datum, context: &EvalContext<'_>) -> Result<Datum, SqlError> {
-        self.domains.check(&self.catalog, domain, value, context)
+        match self.has_setting("cairn.restoring", "on") {
+            true => Ok(value),
+            false => self.domains.check(&self.catalog, domain, value, context),
+        }
     }
 
     fn has_setting(&self, name: &str, value: &str) -> bool {

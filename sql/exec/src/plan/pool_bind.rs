@@ -16,6 +16,7 @@ use cairn_sql_types::large::is_offloaded;
 use cairn_sql_types::{SqlError, TypeId};
 
 use crate::auth::parameters;
+use crate::auth::table_owner::{self, InputScope};
 use crate::backend::Backend;
 use crate::execute::offload;
 use crate::layers::BoxFuture;
@@ -78,11 +79,13 @@ pub async fn bind_on_pool(
         Ok(()) => Arc::new(ServerFiles),
         Err(error) => Arc::new(NoFiles(error)),
     };
-    let settings = BindSettings { files: Some(files), ..backend.bind_settings() };
+    // The version is that of the session outside the role switch.
     let version = prepare::binding_version(backend, &catalog);
-    let parsed = statement.clone();
+    let _owner = InputScope::for_binding(backend, &catalog, statement)?;
+    let settings = BindSettings { files: Some(files), ..backend.bind_settings() };
+    let (parsed, caller) = (statement.clone(), table_owner::caller(backend));
     let work = move |context: &EvalContext<'_>| {
-        let binder = Binder::new(&catalog, &settings, context, params);
+        let binder = Binder::new(&catalog, &settings, context, params).on_behalf_of(caller);
         let mut binder = if closed { binder.closed() } else { binder };
         let bound = binder.bind(&parsed)?;
         let options = PlanOptions { force: must_run_on_core(&bound), ..PlanOptions::default() };

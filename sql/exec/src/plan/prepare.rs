@@ -17,6 +17,7 @@ use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
 
 use crate::auth::current_role::{self, SessionIdentity, current_user};
+use crate::auth::table_owner::{self, InputScope};
 use crate::backend::Backend;
 use crate::plan::cache::{PlanKey, roles_stamp};
 use crate::plan::prepared::Prepared;
@@ -140,6 +141,18 @@ fn may_match_constants(statement: &Statement, table: &Table) -> bool {
 fn prepare_with_literals(backend: &mut Backend, lifted: &Parameterized) -> Option<ParameterizedStatement> {
     let prepared = prepare_parameterized(backend, lifted).ok()?;
     let literals = lifted.literals.iter().zip(prepared.params());
+    let _owner = InputScope::for_parameters(backend, &prepared).ok()?;
+    for (literal, _) in literals.clone().filter(|(_, ty)| Binder::is_name_type(ty.id)) {
+        backend
+            .with_fold_context(|context| match literal.to_datum(context, TypeId::TEXT.into())? {
+                Datum::Text(name) if name.contains('.') => {
+                    Binder::new(&backend.catalog(), &backend.bind_settings(), context, Vec::new())
+                        .check_named_schema(&name)
+                }
+                _ => Ok(()),
+            })
+            .ok()?;
+    }
     let params =
         backend.with_eval_context(|context| literals.map(|(literal, ty)| literal.to_datum(context, *ty)).collect());
     Some(ParameterizedStatement { prepared: prepared.clone(), params: params.ok()? })
@@ -198,11 +211,14 @@ fn bind_to(
     text: &str,
     params: Vec<Parameter>,
 ) -> Result<Prepared, SqlError> {
+    let owner = InputScope::for_binding(backend, catalog, statement)?;
     let settings = backend.bind_settings();
     let history = StatementHistory::new(backend, statement);
     let bound = backend.with_fold_context(|context| {
-        Binder::new(catalog, &settings, context, params).with_history(&history, statement).bind(statement)
+        let binder = Binder::new(catalog, &settings, context, params).on_behalf_of(table_owner::caller(backend));
+        binder.with_history(&history, statement).bind(statement)
     });
+    drop(owner);
     let bound =
         bound.map_err(|error| bind_error(&backend.state, in_doubt::retry_if_ddl_in_doubt(&backend.core, error)))?;
     let prepared = Prepared::new(text.into(), Some(bound), binding_version(backend, catalog));
@@ -217,11 +233,14 @@ pub(super) fn bind_error(transaction: &TransactionState, error: SqlError) -> Sql
 /// Binds one statement of a simple query, which has no parameters.
 pub fn bind_simple(backend: &mut Backend, statement: &ParsedStatement) -> Result<Rc<Prepared>, SqlError> {
     let catalog = backend.catalog();
+    let owner = InputScope::for_binding(backend, &catalog, statement)?;
     let settings = backend.bind_settings();
     let history = StatementHistory::new(backend, statement);
     let bound = backend.with_fold_context(|context| {
-        Binder::new(&catalog, &settings, context, Vec::new()).closed().with_history(&history, statement).bind(statement)
+        let binder = Binder::new(&catalog, &settings, context, Vec::new()).on_behalf_of(table_owner::caller(backend));
+        binder.closed().with_history(&history, statement).bind(statement)
     });
+    drop(owner);
     let bound =
         bound.map_err(|error| bind_error(&backend.state, in_doubt::retry_if_ddl_in_doubt(&backend.core, error)))?;
     Ok(Rc::new(Prepared::new(statement.text().into(), Some(bound), binding_version(backend, &catalog))))

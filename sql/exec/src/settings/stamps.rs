@@ -6,7 +6,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use crate::settings::table::definition;
 
 /// Settings that affect name resolution or the result of DDL.
-const BINDING: [&str; 7] = [
+const BINDING: [&str; 8] = [
+    "cairn.run_as_owner",
     "search_path",
     "role",
     "row_security",

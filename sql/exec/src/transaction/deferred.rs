@@ -12,6 +12,7 @@ use cairn_sql_short::ddl::Step;
 use cairn_sql_short::{Due, DueCheck, Stop};
 use cairn_sql_types::{SqlError, SqlState};
 
+use crate::auth::table_owner;
 use crate::backend::Backend;
 use crate::failure::Failure;
 use crate::functions::facts::search_path;
@@ -44,7 +45,16 @@ pub async fn check_pending_constraints(
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
     while let Some(due) = backend.state.active_ref().and_then(|active| active.deferrals.next_due(at_end)) {
-        while !try_check_constraint(backend, &due, deadline).await? {}
+        // The check evaluates the expressions of an index, perhaps long after the statement that wrote the row.
+        let table = backend.catalog().table(due.table).cloned();
+        let (owner, mut is_done) = (table.and_then(|table| table_owner::enter_table(backend, &table)), Ok(false));
+        while matches!(is_done, Ok(false)) {
+            is_done = try_check_constraint(backend, &due, deadline).await;
+        }
+        if let Some(owner) = owner {
+            owner.leave(backend);
+        }
+        is_done?;
         if let Some(active) = backend.state.active() {
             active.deferrals.mark_checked(&due);
         }

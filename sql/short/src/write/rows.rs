@@ -120,7 +120,8 @@ impl<'a> Writer<'a> {
                 &row,
             ));
         }
-        if checks.is_empty() || self.context.host.is_moving_rows() {
+        let host = self.context.host;
+        if checks.is_empty() || host.is_moving_rows() || host.has_setting("cairn.restoring", "on") {
             return Ok(());
         }
         let sources = [row];
