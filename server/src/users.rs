@@ -42,6 +42,7 @@ fn apply(users: &[User], admin: &Config) -> Result<()> {
     let mut connection = Connection::connect(admin)?;
     cairn_dump::lift_quotas(&mut connection)?;
     connection.execute("SET statement_timeout = 0; SET lock_timeout = 0; SET password_encryption = 'scram-sha-256'")?;
+    connection.execute("SET search_path = pg_catalog")?;
     connection.execute("BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE")?;
     for user in users {
         apply_user(&mut connection, user).map_err(|error| {

@@ -254,11 +254,17 @@ impl Dump<'_> {
         }
         let (sorted, events) = sorted.split_at(sorted.partition_point(|entry| entry.stage < Stage::Events));
         let (before, after) = sorted.split_at(sorted.partition_point(|entry| entry.stage < Stage::Constraints));
+        writer.paragraph(&crate::run_as_owner(true))?;
         writer.definitions(before, &definitions, path, self.scope)?;
         if self.contents == Contents::DataOnly {
             writer.text("SET session_replication_role = replica;\n")?;
         }
         if self.contents != Contents::SchemaOnly {
+            if has_routines && !writer.is_exact {
+                // A check runs as its table's owner, and may need these. The later statements repeat them.
+                let grants = before.iter().map(|entry| entry.grants.as_str()).filter(|sql| only_adds_privileges(sql));
+                writer.paragraph(&grants.collect::<String>())?;
+            }
             writer.search_path(path)?;
             self.write_rows(connection, &tables, &mut writer)?;
             match self.as_of {
@@ -271,6 +277,7 @@ impl Dump<'_> {
             writer.text("RESET session_replication_role;\n")?;
         }
         writer.definitions(after, &definitions, path, self.scope)?;
+        writer.paragraph(&crate::run_as_owner(false))?;
         writer.search_path("")?;
         // Schemas are first, so a role that grants a privilege can already use the object's schema.
         writer.paragraph(&sorted.iter().map(|entry| entry.grants.as_str()).collect::<String>())?;
@@ -368,6 +375,10 @@ impl Dump<'_> {
         }
         if includes.is_empty() { Ok(()) } else { writer.commands(includes.trim_end()) }
     }
+}
+
+fn only_adds_privileges(statements: &str) -> bool {
+    cairn_client::split_statements(statements).all(|statement| statement.trim_start().starts_with("GRANT "))
 }
 
 /// Returns whether a row of [`TABLES_QUERY`] is a table.

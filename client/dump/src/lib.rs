@@ -46,6 +46,13 @@ pub use report::format_diagnostic;
 pub use restore::{keep_utf8, restore};
 pub use script::{INCLUDE_DEPTH_MAX, Item, Script, send_lines};
 
+/// Returns the statement that makes the checks and triggers of each table run as its owner, or ends that. It does nothing
+/// on PostgreSQL and earlier releases, which lack the setting.
+fn run_as_owner(is_on: bool) -> String {
+    let exists = "pg_catalog.current_setting('cairn.run_as_owner', true) IS NOT NULL";
+    format!("DO $$ BEGIN IF {exists} THEN SET cairn.run_as_owner = {is_on}; END IF; END $$;\n")
+}
+
 /// Returns the error for a failed file operation, such as `cannot read "a.sql"`.
 pub fn file_error(action: &str, path: impl Display, cause: std::io::Error) -> cairn_client::Error {
     cairn_client::Error::new("58030", format!("cannot {action} \"{path}\": {cause}")).with_cause(cause)

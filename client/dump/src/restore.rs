@@ -47,6 +47,7 @@ const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE";
 fn begin(config: &Config) -> Result<Connection> {
     let mut connection = Connection::connect(config)?;
     crate::lift_quotas(&mut connection)?;
+    connection.execute(&crate::run_as_owner(true))?;
     connection.execute(BEGIN)?;
     Ok(connection)
 }

@@ -69,7 +69,8 @@ impl Link {
             WHERE tgenabled IN ('A', 'R') AND NOT tgisinternal ORDER BY 2, 1",
             relations()
         );
-        for [trigger, table] in source.rows(&triggers, &[])? {
+        // A live copy fires no triggers.
+        for [trigger, table] in if self.kind == Kind::Move { source.rows(&triggers, &[])? } else { Vec::new() } {
             problems.push(format!(
                 "trigger {trigger} on {table} would fire on the following side, and make its rows differ: run ALTER \
                  TABLE {table} ENABLE TRIGGER {trigger}, or disable it"

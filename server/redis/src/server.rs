@@ -175,6 +175,10 @@ impl Server {
         let Options { database, superuser } = &self.options;
         let mut session = self.source.open(None, database, superuser, None).await?;
         session.script("SET statement_timeout = 0; SET idle_session_timeout = 0").await?;
+        // Another role may own a table of the keyspace. A leader of an earlier release lacks the setting.
+        let as_owner = "SELECT pg_catalog.set_config('cairn.run_as_owner', 'on', false) \
+            WHERE pg_catalog.current_setting('cairn.run_as_owner', true) IS NOT NULL";
+        session.script(as_owner).await?;
         Ok(session)
     }
 

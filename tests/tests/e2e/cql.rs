@@ -255,6 +255,55 @@ impl RawClient {
 }
 
 #[test]
+fn dropping_a_role_passes_on_only_plain_cql_objects() {
+    let (server, address) = start(Server::prepare(&[]));
+    let (mut cql, mut sql) = (RawClient::log_in(address), server.connect());
+    cql.ok(KEYSPACE);
+    cql.ok("CREATE TYPE k.u (a int)");
+    cql.ok("CREATE TABLE k.t (p int, c int, s int STATIC, m map<int, int>, u frozen<u>, PRIMARY KEY (p, c))");
+    cql.ok("CREATE INDEX ON k.t (keys(m))");
+    cql.ok("CREATE ROLE temp");
+    sql.ok("create function f(int) returns int immutable return $1; create domain d as int check (value > 0);
+        create function g() returns trigger language plpgsql as 'begin return new; end';
+        alter schema k owner to temp; alter table k.t owner to temp; alter table k.t$static owner to temp;
+        alter domain k.u$type owner to temp; alter default privileges for role temp grant select on tables to public");
+    for (plant, remove) in [
+        ("create function k.who() returns name security definer return current_user", "drop function k.who"),
+        ("create view k.v as select 1", "drop view k.v"),
+        ("create table k.plain (id int primary key)", "drop table k.plain"),
+        (
+            "create trigger g before insert on k.t$static for each row execute function g()",
+            "drop trigger g on k.t$static",
+        ),
+        ("alter table k.t add constraint c check (f(p) > 0)", "alter table k.t drop constraint c"),
+        ("alter table k.t alter c set default f(1)", "alter table k.t alter c drop default"),
+        ("alter table k.t add extra d", "alter table k.t drop extra"),
+        ("create index i on k.t (f(c))", "drop index k.i"),
+        ("alter domain k.u$type add constraint c check (f(1) > 0)", "alter domain k.u$type drop constraint c"),
+        ("select lo_create(7)", "select lo_unlink(7)"),
+    ] {
+        sql.ok(&format!("set role temp; {plant}; reset role"));
+        assert_eq!(cql.exchange(&frame(0, QUERY, &query("DROP ROLE temp", &[0]))), Some(INVALID), "{plant}");
+        assert_eq!(sql.ok("select tableowner from pg_tables where tablename = 't'").value(), "temp");
+        sql.ok(remove);
+    }
+    cql.ok("DROP ROLE temp");
+    cql.ok("DROP ROLE IF EXISTS temp");
+    assert_eq!(
+        sql.ok("select tableowner, count(*) from pg_tables where schemaname = 'k' group by 1").text(),
+        "postgres,2"
+    );
+}
+
+/// Starts a server and runs CQL statements on it.
+pub(crate) fn start_with(statements: &[&str]) -> (Server, impl FnMut(&str) + use<>) {
+    let (server, address) = start(Server::prepare(&[]));
+    let mut client = RawClient::log_in(address);
+    [&[KEYSPACE], statements].concat().into_iter().for_each(|text| client.ok(text));
+    (server, move |text: &str| client.ok(text))
+}
+
+#[test]
 fn bad_input_gets_an_error_and_the_server_goes_on() {
     let (_server, address) = start(Server::prepare(&[]));
     let mut client = RawClient::log_in(address);

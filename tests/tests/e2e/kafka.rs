@@ -17,7 +17,7 @@ use crate::fixture_objects::{SMALL_FILES, fixtures, pack, unpack};
 /// The messages of one round, of which the table refuses one.
 const ROUND: u64 = 100;
 
-fn script(name: &str) -> Command {
+pub(crate) fn script(name: &str) -> Command {
     require(Command::new(python()).args(["-c", "import confluent_kafka"]));
     let mut command = Command::new(python());
     command.arg("-B").arg(format!("kafka/{name}.py")).env("PYTHONPATH", "drivers");

@@ -106,6 +106,7 @@ mod online_ddl;
 mod online_migration;
 mod operator_classes;
 mod oversized;
+mod owner_rule;
 mod parallel_workers;
 mod partitions;
 mod past_access;

@@ -31,6 +31,8 @@ impl Environment {
         config.user = owner.unwrap_or_else(|| core.config.owner.clone());
         config.database = Some(core.database_name(database));
         config.parameters.push(("application_name".to_owned(), format!("subscription {}", definition.name)));
+        // The owner is a superuser, and the tables belong to any role.
+        config.parameters.push(("cairn.run_as_owner".to_owned(), "on".to_owned()));
         config
     }
 

@@ -28,6 +28,10 @@ pub(crate) fn connect_as_replica(worker: &Worker) -> Result<Connection> {
     connection.execute(&format!(
         "SET cairn.read_only = off; SET session_replication_role = replica; SET cairn.replication_origin = 'pg_{oid}'"
     ))?;
+    // The source of a live copy has checked the rows, and sends what its checks and triggers have written.
+    if Options::of(worker.definition())?.replays_ddl {
+        connection.execute("SET cairn.restoring = on")?;
+    }
     Ok(connection)
 }
 

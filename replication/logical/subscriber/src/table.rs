@@ -37,6 +37,8 @@ struct Column {
     is_always_identity: bool,
     is_primary_key: bool,
     is_indexed: bool,
+    /// The owner of such a type can replace its cast to `text`.
+    has_user_type: bool,
 }
 
 pub(crate) struct Table {
@@ -57,7 +59,8 @@ pub(crate) struct Table {
 }
 
 const COLUMNS: &str = "SELECT a.attname, format_type(a.atttypid, -1), a.attidentity, a.attgenerated,
-        bool_or(i.indisprimary), bool_or(i.indisunique OR t.typcategory IN ('N', 'S', 'D') AND i.indkey[0] = a.attnum)
+        bool_or(i.indisprimary), bool_or(i.indisunique OR t.typcategory IN ('N', 'S', 'D') AND i.indkey[0] = a.attnum),
+        bool_or(a.atttypid >= 16384)
     FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid
     LEFT JOIN pg_index i ON i.indrelid = a.attrelid AND a.attnum = ANY ((i.indkey::int2[])[0:i.indnkeyatts - 1])
     WHERE a.attrelid = $1::text::regclass AND a.attnum > 0 AND NOT a.attisdropped GROUP BY 1, 2, 3, 4";
@@ -79,7 +82,9 @@ impl Table {
             return Ok(None);
         }
         let (mut others, mut generated_names, mut key_length) = (Vec::<Column>::new(), Vec::new(), 0);
-        for [column, type_name, identity, generated, primary, indexed] in sql::rows(local, COLUMNS, &[&name])? {
+        for [column, type_name, identity, generated, primary, indexed, user_type] in
+            sql::rows(local, COLUMNS, &[&name])?
+        {
             key_length += usize::from(primary == "t");
             generated_names.extend((!generated.is_empty()).then(|| column.clone()));
             others.extend(generated.is_empty().then(|| Column {
@@ -88,6 +93,7 @@ impl Table {
                 is_always_identity: identity == "a",
                 is_primary_key: primary == "t",
                 is_indexed: indexed == "t",
+                has_user_type: user_type == "t",
             }));
         }
         let (mut columns, is_ready) = (Vec::new(), matches!(state.as_str(), "r" | ""));
@@ -179,10 +185,14 @@ impl Table {
     fn condition(&self, shape: &Shape) -> String {
         let (mut terms, mut number) = (Vec::new(), shape.assigned.len());
         for at in &self.key {
-            let Column { name, type_name, is_indexed, .. } = &self.columns[*at];
+            let Column { name, type_name, is_indexed, has_user_type, .. } = &self.columns[*at];
+            let text_of = |value: &str| match has_user_type {
+                true => format!("nullif(format('%L', {value}), 'NULL')"),
+                false => format!("{value}::text"),
+            };
             if shape.null_keys.binary_search(at).is_ok() {
-                // The cast tells a NULL from a record of NULLs.
-                terms.push(format!("{name}::text IS NULL"));
+                // The text tells a NULL from a record of NULLs.
+                terms.push(format!("{} IS NULL", text_of(name)));
                 continue;
             }
             number += 1;
@@ -191,7 +201,8 @@ impl Table {
             }
             if self.is_key_full {
                 // Some types have no equality, and that of others does not tell 1.0 from 1.00.
-                terms.push(format!("{name}::text COLLATE \"C\" = ${number}::{type_name}::text"));
+                let wanted = text_of(&format!("${number}::{type_name}"));
+                terms.push(format!("{} COLLATE \"C\" = {wanted}", text_of(name)));
             }
         }
         let condition = if terms.is_empty() { "true".to_owned() } else { terms.join(" AND ") };
