@@ -178,6 +178,20 @@ fn packed_members_of_released_versions_open() {
 }
 
 #[test]
+fn an_upsert_into_a_member_view_names_the_remedy() {
+    let (server, port) = start(&[]);
+    let (mut redis, mut sql) = (connect(port), server.connect());
+    redis.run("hset h f old");
+    let upsert = "insert into redis.hash (key, field, value) values ('h', 'f', 'new') \
+                  on conflict (key, field) do update set value = excluded.value";
+    let refused = server.psql(&["-c", upsert]);
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("CALL redis.set_format(1)"), "{refused:?}");
+    sql.ok("call redis.set_format(1)");
+    sql.ok(upsert);
+    assert_eq!(redis.run("hget h f"), "new");
+}
+
+#[test]
 fn a_dump_restores_after_clients_have_connected() {
     let ((source, port), directory) = (start(&[]), tempfile::tempdir().expect("a directory"));
     fill(&mut connect(port));

@@ -1,6 +1,7 @@
 //! INSERT.
 
 use cairn_sql_catalog::acl::Privileges;
+use cairn_sql_catalog::redis_keyspace::is_member_view;
 use cairn_sql_catalog::schema::{Identity, Oid, Table};
 use cairn_sql_types::{Datum, SqlError, SqlState};
 
@@ -56,7 +57,10 @@ fn bind_insert_in_level(binder: &mut Binder<'_>, syntax: &ast::Insert) -> Result
     let alias = syntax.alias.as_ref().map(|name| ast::Alias { name: name.clone(), columns: Vec::new() });
     let scope = written.scope(binder, alias.as_ref())?;
     let mut on_conflict = match &syntax.on_conflict {
-        Some(conflict) => Some(bind_on_conflict(binder, conflict, &written.names, &scope)?),
+        Some(conflict) => {
+            let bound = bind_on_conflict(binder, conflict, &written.names, &scope);
+            Some(bound.map_err(|error| with_member_view_hint(binder, &table, error))?)
+        }
         None => None,
     };
     checks.extend(written.view.into_iter().flat_map(|view| view.checks));
@@ -82,6 +86,16 @@ fn bind_insert_in_level(binder: &mut Binder<'_>, syntax: &ast::Insert) -> Result
         Insert { table, rel, source, columns, defaults, checks, on_conflict, returning, returning_columns };
     policies.map(|policies| policies.secure_insert(binder, &mut insert)).transpose()?;
     Ok(insert)
+}
+
+/// Names the remedy if ON CONFLICT finds no index because its target is a view of Redis members.
+fn with_member_view_hint(binder: &Binder<'_>, target: &Table, error: SqlError) -> SqlError {
+    let view = binder.catalog.view(target.oid).filter(|view| is_member_view(binder.catalog, view));
+    match view.and_then(|view| binder.catalog.schema_by_oid(view.schema)) {
+        Some(schema) if error.state() == SqlState::INVALID_COLUMN_REFERENCE => error
+            .hint(format!("ON CONFLICT needs member tables. Run CALL {}.set_format(1) to create them.", schema.name)),
+        _ => error,
+    }
 }
 
 /// Returns the plain key columns of an index, which may be that of the primary key.
