@@ -283,18 +283,40 @@ impl Call<'_> {
         })
     }
 
+    /// Returns whether `pg_attribute` has this column for a relation of any kind.
+    fn has_column_named(&self, relation: Oid, name: &str) -> bool {
+        let is_system = ["ctid", "xmin", "cmin", "xmax", "cmax", "tableoid"].contains(&name);
+        match self.catalog.relation_by_oid(relation) {
+            Some(Relation::Table(table)) => is_system || table.column(name).is_some(),
+            Some(Relation::View(view)) => view.columns.iter().any(|(own, _)| **own == *name),
+            Some(Relation::Sequence(_)) => is_system || ["last_value", "log_cnt", "is_called"].contains(&name),
+            Some(Relation::Index(table, index)) => index.column_names(table).iter().any(|own| own == name),
+            Some(Relation::PrimaryKey(table)) => table.primary_key().iter().any(|at| *table.columns[*at].name == *name),
+            Some(Relation::System(system)) => {
+                (is_system && !system.view) || system.columns.iter().any(|(own, _)| *own == name)
+            }
+            None => {
+                let composite = self.catalog.user_types().filter(|ty| ty.id.object() == Some(relation.0));
+                composite.filter_map(|ty| ty.attributes()).flatten().any(|own| *own.name == *name)
+            }
+        }
+    }
+
     fn serial_sequence(&self) -> Result<Datum, SqlError> {
         let parts = split_name(self.text(0))?;
         let oid = find_relation(self.catalog, self.facts, &parts);
-        let table = oid.and_then(|oid| self.catalog.table(oid)).ok_or_else(|| {
-            SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation \"{}\" does not exist", self.text(0)))
+        let oid = oid.ok_or_else(|| {
+            SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation \"{}\" does not exist", parts.join(".")))
         })?;
-        let (column, _) = table.column(self.text(1)).ok_or_else(|| {
-            let message = format!("column \"{}\" of relation \"{}\" does not exist", self.text(1), table.name);
-            SqlError::new(SqlState::UNDEFINED_COLUMN, message)
-        })?;
+        if !self.has_column_named(oid, self.text(1)) {
+            let relation = parts.last().map_or("", String::as_str);
+            let message = format!("column \"{}\" of relation \"{relation}\" does not exist", self.text(1));
+            return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
+        }
+        let column = self.catalog.table(oid).and_then(|table| table.column(self.text(1)));
+        let Some((column, _)) = column else { return Ok(Datum::Null) };
         let owned = self.catalog.relations().find_map(|relation| match relation {
-            Relation::Sequence(sequence) if sequence.owned_by == Some((table.oid, column)) => Some(sequence),
+            Relation::Sequence(sequence) if sequence.owned_by == Some((oid, column)) => Some(sequence),
             _ => None,
         });
         Ok(match owned {
