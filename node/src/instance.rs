@@ -291,7 +291,10 @@ impl Instance {
         end_sessions(accepted).await;
         match &self.mode {
             Mode::Replicated(replica, _) => replica.stop_serving(DRAIN).await,
-            Mode::Local(_) => end_sessions(cancels).await,
+            Mode::Local(primary) => {
+                end_sessions(cancels).await;
+                let _ = tokio::time::timeout(DRAIN, primary.core.release_sequence_reservations()).await;
+            }
         }
         if config.memory { Ok(()) } else { self.maintenance.checkpoint().await }
     }

@@ -3,7 +3,7 @@
 //! As in PostgreSQL, sequences do not roll back. Before the first value of a block of `RESERVE` values reaches a
 //! client, a separate transaction stores the position at the block's end ([`Sequences::flush`]). That record precedes
 //! the commit record of any transaction that used one of the values, so the reservation is durable whenever such a
-//! transaction is. After a crash, the rest of the block is skipped.
+//! transaction is. After a crash, the rest of the block is skipped. A clean stop stores the exact positions instead.
 
 use cairn_txn::{Access, Commit, Direction, EngineError, Isolation, KeyRange, Shard, Txn, TxnError};
 use rustc_hash::FxHashMap;
@@ -145,6 +145,15 @@ impl Sequences {
     pub fn reserve_anew(&mut self, place: Oid) {
         if let Some(live) = self.live.get_mut(&place) {
             live.left = 0;
+        }
+    }
+
+    /// Ends all reservations, so that the next flush stores the exact positions.
+    #[doc(hidden)]
+    pub fn release_reservations(&mut self) {
+        for (place, live) in self.live.iter_mut().filter(|(_, live)| live.left > 0 || live.end != live.position.last) {
+            *live = Live::unreserved(live.position);
+            self.unsaved.insert(*place, live.position);
         }
     }
 

@@ -23,7 +23,7 @@ use cairn_sql_distributed::transaction::recovery;
 use cairn_sql_exec::auth::current_role::CleartextMethod;
 use cairn_sql_exec::core::reader::CatalogSnapshot;
 use cairn_sql_exec::core::standby::OpenFollowerError;
-use cairn_sql_exec::core::{Core as ExecCore, CoreConfig};
+use cairn_sql_exec::core::{Core as ExecCore, CoreConfig, LocalFuture};
 use cairn_sql_exec::layers::Layers;
 use cairn_sql_exec::lease::{self, LeaseServer};
 use cairn_sql_types::SqlError;
@@ -95,6 +95,18 @@ impl Core {
 
     fn wrap(inner: Rc<ExecCore>) -> Rc<Self> {
         Rc::new(Self { inner })
+    }
+
+    /// Stores the exact position of each sequence, so that the next start or leader skips no value. The commit is
+    /// submitted at once, and the result completes when it is durable. After a failure, the reserved values are skipped.
+    #[doc(hidden)]
+    pub fn release_sequence_reservations(&self) -> LocalFuture<()> {
+        let (core, commit) = (self.inner.clone(), lease::sequence_ranges::release_reservations(&self.inner));
+        Box::pin(async move {
+            if let Ok(Some(index)) = commit {
+                let _ = core.wait_until_durable(index).await;
+            }
+        })
     }
 
     /// Returns a role's password verifier. The outer `None` means no such role, and the inner one no valid password.

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use cairn_tests::{Server, eventually};
+use cairn_tests::{Cluster, Server, eventually};
 
 use crate::shell::{cairn, succeeds};
 
@@ -97,4 +97,45 @@ fn a_directory_keeps_its_history_until_a_program_is_configured_otherwise() {
     server.set_parameter("instance.history.seconds", "0");
     server.restart().expect("a start");
     assert_eq!(server.connect().err(&past), "72000");
+}
+
+#[test]
+fn sequences_continue_without_a_gap_after_a_clean_stop() {
+    let sharded = ["instance.cores=2", "instance.shard_per_core=on"];
+    for parameters in [&[][..], &sharded[..]] {
+        let mut server = Server::start(parameters);
+        let mut client = server.connect();
+        client.ok("create table t (id serial primary key); create sequence down increment -5; create sequence unused");
+        client.ok("create sequence short maxvalue 9; create temporary sequence own; select nextval('own')");
+        for round in 1..=3 {
+            for step in 1..=5 {
+                let id = client.ok("insert into t default values returning id");
+                assert_eq!(id.value(), (5 * (round - 1) + step).to_string());
+            }
+            let values = client.ok("select nextval('down') || ' ' || nextval('short')");
+            assert_eq!(values.value(), format!("{} {round}", 4 - 5 * round));
+            assert!(server.terminate().success(), "{}", server.stderr());
+            server.restart().expect("the server starts");
+            client = server.connect();
+        }
+        assert_eq!(client.ok("select nextval('unused')").value(), "1");
+        client.ok("insert into t default values");
+        server.kill();
+        server.restart().expect("the server starts");
+        let is_new = server.connect().ok("insert into t default values returning id > 16");
+        assert_eq!(is_new.value(), "t", "a crash must not repeat a value");
+    }
+    let directory = tempfile::tempdir().expect("a directory");
+    let data = directory.path().join("embedded");
+    sql(&data, "create sequence s");
+    assert_eq!([(); 2].map(|()| sql(&data, "select nextval('s')")), ["1", "2"]);
+}
+
+#[test]
+fn sequences_continue_without_a_gap_after_a_clean_stop_of_a_replica() {
+    let mut cluster = Cluster::bootstrap(1);
+    assert_eq!(cluster.connect(0).ok("create sequence s; select nextval('s')").value(), "1");
+    assert!(cluster.instances[0].terminate().success());
+    cluster.instances[0].restart().expect("the instance starts");
+    assert_eq!(cluster.connect(0).ok("select nextval('s')").value(), "2");
 }

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cairn_sql_session::Termination;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Replica;
 use crate::error::Refusal;
@@ -70,7 +70,15 @@ impl Replica {
             self.cancels.end_all();
         }
         wait_until(deadline, || self.cancels.is_empty() && !self.is_changing_role()).await;
+        self.release_sequence_reservations().await;
         self.catalog_lease.release().await;
+    }
+
+    /// Lets the next leader continue the sequences without a gap, if this instance still leads.
+    async fn release_sequence_reservations(&self) {
+        if let Some(stored) = self.core().map(|core| core.release_sequence_reservations()) {
+            let _ = timeout(SESSIONS_END, stored).await;
+        }
     }
 
     /// Stops serving, then asks followers to take over until one has, none is left, or the time is up.
@@ -80,6 +88,7 @@ impl Replica {
         self.router.open(None);
         self.cancels.terminate_all(Termination::LeaderChange);
         wait_until(Instant::now() + SESSIONS_END, || self.cancels.is_empty()).await;
+        self.release_sequence_reservations().await;
         self.leadership.borrow_mut().give_up();
         self.step_down(reason);
         self.kick.notify_one();

@@ -6,6 +6,7 @@
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use cairn_base::LogIndex;
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::schema::Sequence;
 use cairn_sql_catalog::sequence::{Position, Sequences};
@@ -190,4 +191,15 @@ pub(crate) fn settle(core: &Core) {
     for (place, mut reservation) in reservations.ranges.drain() {
         reservation.range.take_back(place, &mut core.sequences.borrow_mut());
     }
+}
+
+/// Stores the exact position of each sequence, so that a restart skips no value. Returns the log index of that commit,
+/// if there is one. A later `nextval` reserves values again, so sessions may still be running.
+#[doc(hidden)]
+pub fn release_reservations(core: &Core) -> Result<Option<LogIndex>, SqlError> {
+    settle(core);
+    core.sequences.borrow_mut().release_reservations();
+    let commit = core.store_sequences()?;
+    core.services.kick();
+    Ok(commit.and_then(|commit| commit.wait))
 }
