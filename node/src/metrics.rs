@@ -34,6 +34,7 @@ pub(crate) struct InstanceMetrics {
 #[derive(Clone, Default)]
 struct Published {
     wal_bytes: u64,
+    wal_since_checkpoint_bytes: u64,
     history_bytes: u64,
     commit_wait_seconds: f64,
     checkpoints: u64,
@@ -63,6 +64,7 @@ impl InstanceMetrics {
         });
         let mut published = lock(&self.published);
         published.wal_bytes = log.with(|wal| wal.stats().written_bytes);
+        published.wal_since_checkpoint_bytes = log.since_checkpoint();
         (published.history_bytes, published.raft) = (history_bytes, raft);
     }
 
@@ -120,6 +122,11 @@ impl NodeMetrics {
             Metric::gauge("cairn_max_connections", "The limit on client sessions.", sessions_max as f64),
             Metric::histogram("cairn_wal_sync_seconds", "Duration of a WAL write with its sync.", &wal_writes),
             Metric::counter("cairn_wal_bytes_total", "Bytes written to the WAL.", sum(|own| own.wal_bytes)),
+            Metric::gauge(
+                "cairn_wal_since_checkpoint_bytes",
+                "Bytes of the WAL that the last checkpoint does not cover.",
+                sum(|own| own.wal_since_checkpoint_bytes) as f64,
+            ),
             Metric::counter("cairn_checkpoints_total", "Checkpoints completed.", sum(|own| own.checkpoints)),
             Metric::gauge(
                 "cairn_checkpoint_age_seconds",

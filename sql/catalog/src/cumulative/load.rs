@@ -13,7 +13,7 @@ enum Source {
 }
 
 /// Instances exchange the values by position, so a new column goes at the end.
-const COLUMNS: [(&str, &str, Source); 19] = [
+const COLUMNS: [(&str, &str, Source); 20] = [
     ("statements", "cairn_statement_seconds", Source::Rate),
     ("commits", "cairn_commits_total", Source::Rate),
     ("aborts", "cairn_aborts_total", Source::Rate),
@@ -33,6 +33,7 @@ const COLUMNS: [(&str, &str, Source); 19] = [
     ("max_connections", "cairn_max_connections", Source::Gauge),
     ("uptime", "cairn_uptime_seconds", Source::Gauge),
     ("serialization_failures", "cairn_serialization_failures_total", Source::Rate),
+    ("wal_since_checkpoint_bytes", "cairn_wal_since_checkpoint_bytes", Source::Gauge),
 ];
 
 /// Returns the names of the values of [`load_between`].

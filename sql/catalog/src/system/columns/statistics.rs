@@ -26,6 +26,7 @@ definitions! {
         ("wal_p50", FLOAT8), ("wal_p99", FLOAT8), ("cpu", FLOAT8), ("resident_bytes", FLOAT8), ("memtx_bytes", FLOAT8),
         ("vinyl_bytes", FLOAT8), ("disk_bytes", FLOAT8), ("disk_free_bytes", FLOAT8), ("connections", FLOAT8),
         ("max_connections", FLOAT8), ("uptime", FLOAT8), ("serialization_failures", FLOAT8),
+        ("wal_since_checkpoint_bytes", FLOAT8),
     ];
     CAIRN_EVENT = 16066, PG_CATALOG, "cairn_event", true => [
         ("instance", TEXT), ("time", TIMESTAMPTZ), ("kind", TEXT), ("message", TEXT),
