@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use cairn_client::{Connector, Host, RemoteClient};
 use cairn_config::Config;
-use cairn_http::{BoxFuture, Health, Listener, Router, Settings};
+use cairn_http::{BoxFuture, CsvFile, CsvRows, Health, Listener, Router, Settings};
 use cairn_node::{BoxError, ClientAddress, Handle};
 use cairn_plugin_host::UsageRegistry;
+use cairn_sql_files::CsvUpload;
 
 use crate::embedded::node_error;
 use crate::listener::bind_tcp;
@@ -36,6 +37,7 @@ pub(crate) fn start(
     cairn_http::add_metrics_route(&mut router, move || Some(measured.metrics()? + &plugin_usage.prometheus_text()));
     crate::plugin_routes::add_routes(&mut router, &node.0);
     cairn_http::add_health_routes(&mut router, &(node as Arc<dyn Health>));
+    cairn_http::add_csv_route(&mut router, anonymous.clone(), read_csv);
     cairn_http::add_query_routes(&mut router, anonymous);
     cairn_http::add_console_routes(&mut router);
     tracing::info!(address = %socket.local_addr()?, tls = settings.tls.is_some(), "listening for HTTP");
@@ -43,6 +45,17 @@ pub(crate) fn start(
     crate::process::print(&format!("web console: {scheme}://{}/", socket.local_addr()?));
     let listener = Listener::start(socket, settings, router);
     Ok(Some(listener.map_err(|error| format!("cannot start the HTTP listener: {error}"))?))
+}
+
+/// Reads a file that the console is about to import.
+fn read_csv(file: &CsvFile) -> cairn_client::Result<CsvRows> {
+    let upload = CsvUpload::read(&file.name, &file.content, &file.columns).map_err(|error| {
+        let fields = error.fields();
+        let parts = [Some(&fields.message), fields.hint.as_ref()];
+        let message = parts.into_iter().flatten().map(String::as_str).collect::<Vec<_>>().join(". ");
+        cairn_client::Error::new(error.state().as_str(), message)
+    })?;
+    Ok(CsvRows { columns: upload.columns, rows: upload.rows, notices: upload.notices })
 }
 
 struct LocalNode(Handle);

@@ -23,10 +23,12 @@
 //!
 //! ## Reading order
 //!
-//! `router`, `listener`, `origin`, `health`, `metrics`, `console`, then `query` with `query_body` and `sessions`.
+//! `router`, `listener`, `origin`, `health`, `metrics`, `console`, then `query` with `query_body` and `sessions`,
+//! and `csv`.
 
 mod bodies;
 mod console;
+mod csv;
 mod health;
 mod listener;
 mod metrics;
@@ -37,6 +39,8 @@ mod router;
 mod sessions;
 
 pub use console::add_console_routes;
+#[doc(hidden)]
+pub use csv::{CsvFile, CsvRows, add_csv_route};
 pub use health::{Health, add_health_routes};
 pub use hyper::{Method, StatusCode, header};
 pub use listener::{Listener, Settings};

@@ -68,7 +68,7 @@ async fn close_unused_sessions(api: Arc<Api>) {
 }
 
 /// `statement` is the position of the failed statement in a batch.
-fn failure(error: &Error, statement: Option<usize>) -> Response {
+pub(crate) fn failure(error: &Error, statement: Option<usize>) -> Response {
     let status = match (error.code().get(..2).unwrap_or_default(), error.code()) {
         ("28", _) => StatusCode::UNAUTHORIZED,
         (_, "42501") => StatusCode::FORBIDDEN,

@@ -41,6 +41,8 @@ use cairn_sql_types::{SqlError, SqlState};
 
 pub use self::parquet::{ParquetColumns, ParquetReader, ParquetWriter};
 pub use copy_file::{FileReader, FileWriter};
+#[doc(hidden)]
+pub use csv::upload::CsvUpload;
 
 /// Reads files with the privileges of the server process.
 #[derive(Debug)]

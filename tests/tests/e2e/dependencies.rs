@@ -96,7 +96,7 @@ const ALLOWED: &[(&str, &str)] = &[
     (
         "cairn",
         "backup client cluster config congee dump http move node plugin plugin-host plugin-wasm redb redis shell sql-session \
-         cql sql-types",
+         cql sql-files sql-types",
     ),
     // The C library sees only the Rust library.
     ("cairn-c", "cairn"),

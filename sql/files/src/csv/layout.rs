@@ -14,7 +14,7 @@ use crate::column_names::identifiers;
 use crate::options::CsvOptions;
 
 /// The candidate delimiters.
-const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
+pub(super) const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
 /// The number of records examined for each candidate.
 const RECORDS: usize = 1000;
 /// The maximum number of columns, as for a table.

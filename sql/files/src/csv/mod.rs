@@ -14,6 +14,7 @@ mod layout;
 mod record;
 mod rows;
 mod text;
+pub(crate) mod upload;
 mod value;
 
 use std::fs::File;
@@ -195,7 +196,7 @@ impl CsvFile {
                 forms(&evidence, &layout, options, notices).map_err(|error| error.within(within))?
             }
         };
-        notices.extend(assumptions(&path, &charset, &layout, &seen, call).into_iter().map(notice));
+        notices.extend(assumptions(&path, &charset, &layout, &seen, call.columns.as_deref()).into_iter().map(notice));
         if call.columns.is_none() {
             notices.append(&mut layout.truncated_names);
         }
@@ -226,7 +227,13 @@ fn check_empty(path: &Path, text: &str, whole: bool, layout: &Layout) -> Result<
 }
 
 /// Returns a notice text for each assumption made about the file.
-fn assumptions(path: &Path, charset: &Charset, layout: &Layout, seen: &SampleSummary, call: &FileCall) -> Vec<String> {
+fn assumptions(
+    path: &Path,
+    charset: &Charset,
+    layout: &Layout,
+    seen: &SampleSummary,
+    given: Option<&[(Arc<str>, Type)]>,
+) -> Vec<String> {
     let file = format!("file \"{}\"", path.display());
     let mut messages = Vec::new();
     if charset.is_guess {
@@ -252,7 +259,7 @@ fn assumptions(path: &Path, charset: &Charset, layout: &Layout, seen: &SampleSum
     if layout.has_title {
         messages.push(format!("{file} has a title above its header, which is skipped"));
     }
-    let names_match = call.columns.as_ref().is_some_and(|columns| {
+    let names_match = given.is_some_and(|columns| {
         layout.header && columns.iter().zip(&layout.names).all(|((given, _), name)| given.eq_ignore_ascii_case(name))
     });
     if layout.is_guess && !names_match {

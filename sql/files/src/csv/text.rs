@@ -72,6 +72,12 @@ impl Charset {
         self.encoding.decode_without_bom_handling(&head[self.mark.min(head.len())..]).0.into_owned()
     }
 
+    /// Decodes a whole file, and fails if it has an invalid byte sequence.
+    pub(super) fn checked_text(&self, bytes: &[u8], path: &Path) -> Result<String, SqlError> {
+        let text = self.encoding.decode_without_bom_handling_and_without_replacement(&bytes[self.mark..]);
+        text.map(String::from).ok_or_else(|| invalid_bytes(self.encoding, path))
+    }
+
     /// Decodes a sample from the middle of a file. Characters at its ends may be damaged.
     pub(super) fn piece(&self, file: &mut File, offset: u64, bytes: usize) -> std::io::Result<String> {
         // UTF-16 code units start at even offsets.
@@ -80,6 +86,11 @@ impl Charset {
         let length = fill(file, &mut piece)?;
         Ok(self.encoding.decode_without_bom_handling(&piece[..length]).0.into_owned())
     }
+}
+
+fn invalid_bytes(encoding: &'static Encoding, path: &Path) -> SqlError {
+    let message = format!("invalid byte sequence for encoding \"{}\" in file \"{}\"", encoding.name(), path.display());
+    SqlError::new(SqlState::CHARACTER_NOT_IN_REPERTOIRE, message)
 }
 
 /// Chooses between UTF-8 and Windows-1252. A few invalid bytes in a file that is otherwise UTF-8 are left for the scan
@@ -140,12 +151,7 @@ impl TextReader {
         let (done, _) = decoder.decode_to_string_without_replacement(&self.raw[..length], &mut text, self.ended);
         out.extend_from_slice(text.as_bytes());
         match done {
-            DecoderResult::Malformed(..) => {
-                let name = decoder.encoding().name();
-                let message =
-                    format!("invalid byte sequence for encoding \"{name}\" in file \"{}\"", self.path.display());
-                Err(SqlError::new(SqlState::CHARACTER_NOT_IN_REPERTOIRE, message))
-            }
+            DecoderResult::Malformed(..) => Err(invalid_bytes(decoder.encoding(), &self.path)),
             _ => Ok(!self.ended),
         }
     }
