@@ -87,6 +87,66 @@ test("a CSV file is imported entirely or not at all, and the DDL recreates the t
   await hasRows("INSERT INTO parcel DEFAULT VALUES RETURNING twice", [[2]]);
 });
 
+test("CSV files are imported as spreadsheets save them", async (t) => {
+  await server.query("CREATE TABLE offer (code text, price numeric, day date, note text)");
+  const page = await openTable(t, "offer");
+  const upload = (buffer: Buffer) =>
+    page.locator("input[type=file]").setInputFiles({ name: "a.csv", mimeType: "text/csv", buffer });
+  const plain = 'code,price,day,note\n007,1234.50,2026-02-01,"é,\n"\n"1,50",,2026-12-31,""\n';
+  const german = 'Code;Price;Day;Note\r\n007;1.234,50;01.02.2026;"é,\n"\r\n1,50;"";31.12.2026;""\r\n\r\n';
+  const files = [
+    Buffer.from(`${plain}\n`),
+    Buffer.from(plain.replace(/(?<!,)\n/g, "\r")),
+    Buffer.from(german, "latin1"),
+    Buffer.from(`\ufeff${german.replaceAll(";", "\t")}`, "utf16le"),
+    Buffer.from(`sep=;\n${german}`),
+  ];
+  for (const file of files) {
+    await upload(file);
+    await hasRows("TABLE offer ORDER BY code", [
+      ["007", "1234.50", "2026-02-01", "é,\n"],
+      ["1,50", null, "2026-12-31", ""],
+    ]);
+    await shows(page, "Imported 2 rows");
+    await server.query("TRUNCATE offer");
+  }
+  for (const [text, error] of [
+    ["day\n01/02/2026", "with the day or the month first"],
+    ["code,cost\na,1", 'column "cost" does not exist'],
+    ["code,note\na,b\nc\nd,e", "line 3: expected 2 fields"],
+    ['code,note\na,"b', "line 2: unterminated"],
+    ["", "is empty"],
+  ] as const) {
+    await upload(Buffer.from(text));
+    await shows(page.getByRole("alert"), error);
+  }
+  await upload(Buffer.from("note\nDoe, John\nRoe, Jane\n\n"));
+  await hasRows("SELECT note FROM offer ORDER BY 1", [["Doe, John"], ["Roe, Jane"]]);
+  const body = JSON.stringify({ name: "a.csv", content: "", columns: [] });
+  assert.equal((await fetch(`${server.url}console/csv`, { method: "POST", body })).status, 401);
+});
+
+test("views, partitioned tables and materialized views are listed as what they are", async (t) => {
+  await server.query("CREATE TABLE whole (id int) PARTITION BY RANGE (id)");
+  await server.query("CREATE TABLE piece PARTITION OF whole DEFAULT USING vinyl");
+  await server.query("INSERT INTO whole SELECT generate_series(1, 300)");
+  await server.query("CREATE VIEW shown AS TABLE whole");
+  await server.query("CREATE MATERIALIZED VIEW kept AS SELECT 1 AS one");
+  const page = await signIn(t, server);
+  await visit(page, "Tables");
+  for (const text of ["partitioned", "vinyl", /^300$/]) await shows(rowOf(page, "Tables", "whole"), text);
+  assert.doesNotMatch(await rowOf(page, "Tables", "whole").innerText(), /memtx/);
+  await shows(rowOf(page, "Tables", "shown"), /^view$/);
+  await shows(rowOf(page, "Tables", "kept"), "materialized view");
+  await page.getByRole("link", { name: "kept" }).click();
+  await page.getByRole("radio", { name: "Definition" }).check();
+  await shows(page, "CREATE MATERIALIZED VIEW public.kept");
+  await visit(page, "SQL editor");
+  await runSql(page, "BEGIN; DELETE FROM whole");
+  await shows(page.getByRole("alert"), "COMMIT must then end it");
+  await hasRows("SELECT count(*) FROM whole", [[300]]);
+});
+
 test("a long table name leaves the buttons in view", async (t) => {
   await server.query(`CREATE TABLE ${"w".repeat(60)} (id int PRIMARY KEY)`);
   const page = await signIn(t, server);
@@ -146,6 +206,14 @@ test("roles, settings, backups, events and load are listed", async (t) => {
   await visit(page, "Roles");
   await shows(rowOf(page, "Roles", "clerk"), "pg_signal_backend");
   await visit(page, "Settings");
+  await shows(page, "archive_mode");
+  const names = await page.getByRole("table", { name: "Settings" }).locator("strong").allTextContents();
+  const positions = ["application_name", "cairn.replication_origin", "archive_mode"].map((name) => names.indexOf(name));
+  assert.deepEqual(
+    positions.toSorted((a, b) => a - b),
+    positions,
+  );
+  await shows(rowOf(page, "Settings", "search_path").first(), "public");
   await page.getByLabel("Filter settings").fill("statement_timeout");
   await click(rowOf(page, "Settings", "statement_timeout"), "Change…");
   await click(page, "Run");
@@ -155,6 +223,8 @@ test("roles, settings, backups, events and load are listed", async (t) => {
   await shows(page, "backup written");
   await visit(page, "Load");
   await shows(page.getByRole("table", { name: "Instances" }), /^\d+%$/);
+  const instance = page.getByRole("table", { name: "Instances" }).getByRole("cell");
+  await eventually(async () => assert.match(await instance.nth(4).innerText(), /^[1-9]/));
   await visit(page, "Events");
   await shows(rowOf(page, "Events", "CREATE TABLE ledger"), "ddl");
   await hasRows("SELECT count(*) FROM cairn_event WHERE message ~ 'hush'", [[0]]);

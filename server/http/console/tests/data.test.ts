@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { parseCsv, toCsv } from "../src/data/csv";
+import { toCsv } from "../src/data/csv";
 import { formatBytes, formatSeconds } from "../src/data/format";
 import { withGaps } from "../src/data/metrics";
 import { shardLoads } from "../src/data/shards";
@@ -45,16 +45,6 @@ test("CSV fields are quoted, and no text is a formula", () => {
   assert.deepEqual([csv("int4", -1), csv("numeric", "-1.50"), csv("float8", -1e-7)], ["-1", "-1.50", "-1e-7"]);
   assert.deepEqual([csv("float8", "-Infinity"), csv("interval", "-1 days")], ["'-Infinity", "'-1 days"]);
   assert.equal(csv("jsonb", { a: [1, 2] }), '"{""a"":[1,2]}"');
-});
-
-test("CSV import tells NULL from the empty string, and refuses malformed records", () => {
-  assert.deepEqual(parseCsv('a,b\r\n"x"",\n",""\n1,'), [
-    ["a", "b"],
-    ['x",\n', ""],
-    ["1", null],
-  ]);
-  assert.throws(() => parseCsv('a\n"b'), /record 2 has a misplaced quote/);
-  assert.throws(() => parseCsv("a,b\n1\n"), /record 2 does not have 2 fields/);
 });
 
 test("only a block that commits is unwrapped", () => {

@@ -66,6 +66,49 @@ test("markup in names, values, statements and errors stays text", async (t) => {
   await showsAsText(page.getByRole("alert"));
 });
 
+test("another role's casts, functions and operators do not run as the viewer", async (t) => {
+  const ann = { user: "ann", password: "a" };
+  await server.query("CREATE ROLE ann LOGIN PASSWORD 'a'");
+  await server.query("GRANT CREATE ON SCHEMA public TO ann");
+  const trap = (signature: string, type: string) =>
+    `CREATE FUNCTION ${signature} RETURNS ${type} IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RAISE ''trapped''; END'`;
+  for (const sql of [
+    "CREATE TYPE k AS ENUM ('red', 'green', 'blue')",
+    "CREATE TABLE baited (id k PRIMARY KEY, other k, name varchar)",
+    "INSERT INTO baited VALUES ('red', 'red', 'first')",
+    trap("to_text(k)", "text"),
+    trap("to_k(text)", "k"),
+    "CREATE CAST (k AS text) WITH FUNCTION to_text AS IMPLICIT",
+    "CREATE CAST (text AS k) WITH FUNCTION to_k AS ASSIGNMENT",
+    trap("format(text, name, name)", "text"),
+    trap("format(text, k)", "text"),
+    trap("same(k, k)", "bool"),
+    "CREATE OPERATOR = (FUNCTION = same, LEFTARG = k, RIGHTARG = k)",
+  ]) {
+    await server.query(sql, ann);
+  }
+  t.after(() => server.query("DROP OWNED BY ann CASCADE"));
+  const page = await signIn(t, server);
+  await visit(page, "Tables");
+  await page.getByRole("link", { name: "baited" }).click();
+  await click(rowOf(page, "Rows", "first"), "Edit…");
+  await page.getByRole("textbox", { name: "other" }).fill("green");
+  await click(page, "Save");
+  await click(rowOf(page, "Rows", "green"), "Edit…");
+  await click(page, "Delete…");
+  await click(page, "Delete this row");
+  await shows(page, "No rows");
+  const file = { name: "a.csv", mimeType: "text/csv", buffer: Buffer.from("id,other\nblue,red") };
+  await page.locator("input[type=file]").setInputFiles(file);
+  await shows(rowOf(page, "Rows", "blue"), "red");
+
+  await server.query("CREATE SEQUENCE written");
+  t.after(() => server.query("DROP SEQUENCE written"));
+  await page.getByLabel("Where").fill("nextval('written') > 0");
+  await click(page, "Apply");
+  await shows(page.getByRole("alert"), "read-only transaction");
+});
+
 test("exported values are not formulas", async (t) => {
   const page = await signIn(t, server);
   await visit(page, "SQL editor");

@@ -9,10 +9,22 @@ export const MARKER = "/* cairn console */";
 
 /** The server truncates a longer result of the user's statement, and also one that is too large. */
 const ROWS_MAX = 1_000_000;
+/** In Base64, such a file still fits in a request. */
+const CSV_BYTES_MAX = 10 << 20;
 
 export interface BoundStatement {
   sql: string;
   params?: unknown[];
+}
+
+export const READ_ONLY: BoundStatement = { sql: `${MARKER} SET TRANSACTION READ ONLY` };
+/** Otherwise another role's function or operator in `public` could be a closer match than a built-in one. */
+const ONLY_BUILT_INS: BoundStatement = { sql: `${MARKER} SET LOCAL search_path = pg_catalog` };
+
+export interface CsvRows {
+  columns: string[];
+  rows: (string | null)[][];
+  notices: string[];
 }
 
 export interface Login {
@@ -53,6 +65,16 @@ export function toError(thrown: unknown): Error {
   return thrown instanceof Error ? thrown : new Error(String(thrown));
 }
 
+function toObjects<Row>(result?: Result): Row[] {
+  return (result?.rows ?? []).map(
+    (row) => Object.fromEntries(row.map((value, at) => [result?.columns[at], value])) as Row,
+  );
+}
+
+function toBase64(bytes: Uint8Array): string {
+  return btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
+}
+
 export class Client {
   /** `onRejected` is called if the server refuses the credentials. */
   constructor(
@@ -62,13 +84,18 @@ export class Client {
 
   /** Runs one of the console's own queries, and returns each row as an object. */
   async select<Row>(sql: string, params: unknown[] = [], signal?: AbortSignal): Promise<Row[]> {
+    const statements = [READ_ONLY, ONLY_BUILT_INS, { sql: `${MARKER} ${sql}`, params }];
     // A user's statement can raise any SQLSTATE, so only these queries tell that the login has failed.
-    const json = await this.post({ sql: `${MARKER} ${sql}`, params }, signal).catch((error: unknown) => {
+    const json = await this.post({ statements }, signal).catch((error: unknown) => {
       if (error instanceof QueryError && error.fields.code?.startsWith("28")) this.onRejected?.(error);
       throw error;
     });
-    const { columns, rows } = JSON.parse(json) as Result;
-    return rows.map((row) => Object.fromEntries(columns.map((name, index) => [name, row[index]])) as Row);
+    return toObjects((JSON.parse(json) as { results: Result[] }).results.at(-1));
+  }
+
+  /** Like `select`, without a transaction block and with the role's settings. The text must qualify every name. */
+  async command<Row>(sql: string, signal?: AbortSignal): Promise<Row[]> {
+    return toObjects(JSON.parse(await this.post({ sql: `${MARKER} ${sql}` }, signal)) as Result);
   }
 
   /** Runs several queries as one statement, which reads one snapshot and adds least to the server's statistics. */
@@ -94,16 +121,21 @@ export class Client {
     return (parseExactly(json) as { results: Result[] }).results;
   }
 
-  private async post(body: object, signal?: AbortSignal): Promise<string> {
+  /** Has the server's CSV reader split a file. `columns` are the name and the type category of each table column. */
+  async readCsv(file: File, columns: [string, string][]): Promise<CsvRows> {
+    if (file.size > CSV_BYTES_MAX) throw new Error(`${file.name} is larger than ${CSV_BYTES_MAX >> 20} MiB; use COPY`);
+    const content = toBase64(new Uint8Array(await file.arrayBuffer()));
+    return JSON.parse(await this.post({ name: file.name, content, columns }, undefined, "console/csv")) as CsvRows;
+  }
+
+  private async post(body: object, signal?: AbortSignal, path = "v1/query"): Promise<string> {
     const { user, password, database } = this.login;
-    const credentials = Array.from(new TextEncoder().encode(`${user}:${password}`), (byte) =>
-      String.fromCharCode(byte),
-    );
+    const credentials = toBase64(new TextEncoder().encode(`${user}:${password}`));
     let response: Response, text: string;
     try {
-      response = await fetch("v1/query", {
+      response = await fetch(path, {
         method: "POST",
-        headers: { authorization: `Basic ${btoa(credentials.join(""))}`, "content-type": "application/json" },
+        headers: { authorization: `Basic ${credentials}`, "content-type": "application/json" },
         body: JSON.stringify({ ...body, database: database || undefined }),
         // Keeps the browser from showing its own login dialog, and from substituting cached credentials.
         credentials: "omit",

@@ -16,6 +16,7 @@ const SUMMED = [
   "memtx_bytes",
   "vinyl_bytes",
   "disk_bytes",
+  "wal_since_checkpoint_bytes",
   "connections",
   "max_connections",
 ] as const;

@@ -85,3 +85,8 @@ export function withoutTransactionBlock(statements: Statement[]): Statement[] {
   if (!first || !begin || !/^(commit|end)(\s+(work|transaction))?\s*$/i.test(last?.sql ?? "")) return statements;
   return [...(begin[1] ? [{ ...first, sql: `SET TRANSACTION ${begin[1]}` }] : []), ...statements.slice(1, -1)];
 }
+
+/** Returns whether a statement starts or ends a transaction. */
+export function isTransactionControl({ sql }: Statement): boolean {
+  return /^(begin|start|commit|end|rollback|abort|prepare\s+transaction)\b/i.test(sql);
+}

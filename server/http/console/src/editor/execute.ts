@@ -1,7 +1,7 @@
 // Runs or explains a script, and maps an error back to its place in the script.
 
 import { type Client, QueryError, type Result, toError } from "../data/client";
-import { splitStatements, withoutTransactionBlock } from "../data/split";
+import { isTransactionControl, splitStatements, withoutTransactionBlock } from "../data/split";
 
 export type Mode = "run" | "explain" | "analyze";
 
@@ -9,9 +9,14 @@ export type Outcome = { results: Result[]; seconds: number } | { error: Error; o
 
 const PREFIXES = { run: "", explain: "EXPLAIN (FORMAT JSON) ", analyze: "EXPLAIN (ANALYZE, FORMAT JSON) " };
 
+const ONE_TRANSACTION =
+  "nothing was run: each run is one transaction, so BEGIN can only start the text, and COMMIT must then end it";
+
 export async function execute(client: Client, script: string, mode: Mode, signal: AbortSignal): Promise<Outcome> {
   const statements = withoutTransactionBlock(splitStatements(script));
   if (statements.length === 0) return { error: new Error("there is no statement to run") };
+  const control = statements.find(isTransactionControl);
+  if (control) return { error: new Error(ONE_TRANSACTION), offset: control.from };
   if (mode !== "run" && statements.length > 1) return { error: new Error("select the one statement to explain") };
   // EXPLAIN ANALYZE executes its statement, and a click on a button must not change data by surprise.
   const setup = mode === "analyze" ? ["SET TRANSACTION READ ONLY"] : [];

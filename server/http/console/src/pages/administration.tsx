@@ -2,6 +2,7 @@
 
 import type { Column } from "../components/data-table";
 import { List } from "../components/list";
+import { compareNames } from "../data/group";
 import { type Load, usePoll } from "../data/poll";
 import { quoteIdentifier, quoteLiteral } from "../data/values";
 
@@ -54,12 +55,15 @@ interface Setting {
   short_desc: string;
 }
 
-const loadSettings: Load<Setting[]> = (client, signal) =>
-  client.select<Setting>(
-    "SELECT name, setting, unit, source, context, short_desc FROM pg_settings ORDER BY lower(name)",
-    [],
-    signal,
-  );
+/** Changed settings come first, and Cairn's own precede PostgreSQL's. */
+const rankOf = ({ name, source }: Setting) =>
+  2 * Number(["default", "override"].includes(source)) + Number(!name.startsWith("cairn."));
+
+const loadSettings: Load<Setting[]> = async (client, signal) => {
+  const sql = "SELECT name, setting, unit, source, context, short_desc FROM pg_catalog.pg_settings";
+  const all = await client.command<Setting>(sql, signal);
+  return all.sort((a, b) => rankOf(a) - rankOf(b) || compareNames(a.name, b.name));
+};
 
 export function Settings({ onEdit }: Props) {
   const change = ({ name, setting }: Setting) =>

@@ -42,7 +42,7 @@ export function Backups() {
   const client = useClient();
   const backups = usePoll(loadBackups, INTERVAL);
   const { isRunning, result, error, start } = useAction<{ path: string }[]>();
-  const backUp = () => client.select<{ path: string }>("BACKUP").finally(backups.refresh);
+  const backUp = () => client.command<{ path: string }>("BACKUP").finally(backups.refresh);
   const button = (
     <button class="primary" disabled={isRunning} onClick={() => start(backUp)}>
       {isRunning ? "Backing up…" : "Back up now"}

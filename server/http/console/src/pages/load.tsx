@@ -28,7 +28,9 @@ const INSTANCE_COLUMNS: Column<Instance & Partial<InstanceLoad>>[] = [
   { title: "Replica set", value: (it) => it.replicaset },
   numberColumn("CPU", formatPercent, (it) => it.cpu),
   numberColumn("Memory", formatBytes, (it) => it.resident_bytes),
-  numberColumn("Data on disk", formatBytes, (it) => it.disk_bytes),
+  numberColumn("Data on disk", formatBytes, (it) =>
+    typeof it.disk_bytes === "number" ? it.disk_bytes + (it.wal_since_checkpoint_bytes ?? 0) : null,
+  ),
   numberColumn("Disk free", formatBytes, (it) => it.disk_free_bytes),
   numberColumn("WAL/s", formatBytes, (it) => it.wal_bytes),
   numberColumn("Statements/s", formatCompact, (it) => it.statements),

@@ -6,7 +6,7 @@ import { Dialog, Facts } from "../components/dialog";
 import { HIDDEN_STATEMENT, StatementBlock } from "../components/statement";
 import { ErrorNote } from "../components/states";
 import { useAction } from "../data/action";
-import { Client, MARKER, useClient } from "../data/client";
+import { Client, MARKER, READ_ONLY, useClient } from "../data/client";
 import { formatCount, formatPercent, formatSeconds } from "../data/format";
 import { type Plan, planOf } from "../data/plan";
 import { reasonsOf, type Statement } from "../data/statements";
@@ -22,7 +22,7 @@ function StatementPlan({ statement: { query, database } }: { statement: Statemen
   const { isRunning, result, error, start } = useAction<Plan | undefined>();
   const explain = async () => {
     const [, plan] = await new Client({ ...login, database: database ?? login.database }).transaction([
-      { sql: `${MARKER} SET TRANSACTION READ ONLY` },
+      READ_ONLY,
       { sql: `${MARKER} EXPLAIN (FORMAT JSON) ${query}`, params },
     ]);
     return plan && planOf(plan);

@@ -5,8 +5,7 @@ import { Card } from "../components/basics";
 import { type Column, DataTable } from "../components/data-table";
 import { Empty, ErrorNote, Loading } from "../components/states";
 import { useAction } from "../data/action";
-import { toError, useClient } from "../data/client";
-import { parseCsv } from "../data/csv";
+import { READ_ONLY, toError, useClient } from "../data/client";
 import { clip, plural } from "../data/format";
 import { type Cells, insertRows, PAGE_ROWS, primaryKey, selectPage, type Table } from "../data/table";
 import { RowDialog } from "./row-dialog";
@@ -24,8 +23,9 @@ function useRows(table: Table, selection: Selection) {
   useEffect(() => {
     const stop = new AbortController();
     setState({});
-    client.transaction([selectPage(table, selection.condition, selection.page)], selection.asOf, stop.signal).then(
-      ([result]) => stop.signal.aborted || setState({ rows: result?.rows as Cells[] }),
+    const statements = [READ_ONLY, selectPage(table, selection.condition, selection.page)];
+    client.transaction(statements, selection.asOf, stop.signal).then(
+      ([, result]) => stop.signal.aborted || setState({ rows: result?.rows as Cells[] }),
       (thrown: unknown) => stop.signal.aborted || setState({ error: toError(thrown) }),
     );
     return () => stop.abort();
@@ -71,7 +71,7 @@ export function TableRows({ table }: { table: Table }) {
   const { rows, error } = useRows(table, selection);
   const [edited, setEdited] = useState<{ row?: Cells }>();
   const picker = useRef<HTMLInputElement>(null);
-  const upload = useAction<number>();
+  const upload = useAction<{ count: number; notices: string[] }>();
   const { asOf, page } = selection;
   const reload = () => setSelection((old) => ({ ...old }));
   const importFile = (input: HTMLInputElement) => {
@@ -79,16 +79,18 @@ export function TableRows({ table }: { table: Table }) {
     input.value = "";
     if (!file) return;
     upload.start(async () => {
-      const [header = [], ...records] = parseCsv(
-        new TextDecoder("utf-8", { fatal: true }).decode(await file.arrayBuffer()),
+      const { columns, rows, notices } = await client.readCsv(
+        file,
+        table.columns.map((it) => [it.name, it.category]),
       );
-      const results = await client.transaction(insertRows(table, header, records));
+      const results = await client.transaction(insertRows(table, columns, rows));
       reload();
-      return results.reduce((sum, it) => sum + it.row_count, 0);
+      return { count: results.reduce((sum, it) => sum + it.row_count, 0), notices };
     });
   };
 
-  const readOnly = asOf ? `as of ${asOf}` : primaryKey(table).length === 0 && "editing needs a primary key";
+  const fixed = asOf ? `as of ${asOf}` : table.query !== null && "materialized view";
+  const readOnly = fixed || (primaryKey(table).length === 0 && "editing needs a primary key");
   const cell = (text?: string | null) => (typeof text === "string" ? clip(text, 200) : <i class="muted">NULL</i>);
   const columns = table.columns.map((it, index): Column<Cells> => ({
     title: it.name,
@@ -102,13 +104,13 @@ export function TableRows({ table }: { table: Table }) {
       render: (row) => <button onClick={() => setEdited({ row })}>Edit…</button>,
     });
   }
-  const actions = !asOf && (
+  const actions = !fixed && (
     <>
       <input
         ref={picker}
         hidden
         type="file"
-        accept=".csv,text/csv"
+        accept=".csv,.tsv,.txt,text/csv"
         onChange={(event) => importFile(event.currentTarget)}
       />
       <button disabled={upload.isRunning} onClick={() => picker.current?.click()}>
@@ -125,7 +127,7 @@ export function TableRows({ table }: { table: Table }) {
       {upload.error && <ErrorNote error={upload.error} />}
       {upload.result !== undefined && (
         <p class="note good" role="status">
-          Imported {plural(upload.result, "row")}.
+          Imported {plural(upload.result.count, "row")}.{upload.result.notices.map((notice) => ` Note: ${notice}.`)}
         </p>
       )}
       <Card title="Rows" note={readOnly} actions={actions}>

@@ -43,7 +43,8 @@ export function TablePage({ oid, onEdit }: { oid: number; onEdit: (sql: string) 
         <>
           <div class="toolbar">
             <h2 class="grow wrap">
-              {table.name} <Badge>{table.engine}</Badge>
+              {table.name} <Badge>{table.partition_key ? "partitioned" : table.engine}</Badge>{" "}
+              {table.query && <Badge>materialized view</Badge>}
             </h2>
             <Segments label="View" options={VIEWS} value={showsRows} onChange={setShowsRows} />
           </div>
