@@ -4,12 +4,15 @@ import type { Socket } from "node:net";
 
 import { Connection, SESSION_OPTIONS, type SessionOptions, checkOptions } from "../../wasm/js/connection.js";
 import { DatabaseError, failure } from "../../wasm/js/error.js";
+import type { Extensions, Namespaces } from "../../wasm/js/extensions.js";
 import type { Channel, Connector, Receiver } from "../../wasm/js/server.js";
+import { KeepAlive } from "../../wasm/js/timers.js";
 import { NativeDatabase } from "./native.js";
 import type { Options as Keys } from "./values.js";
 
 export type { Transaction } from "../../wasm/js/connection.js";
 export type { QueryOptions, Results, Row } from "../../wasm/js/statements.js";
+export type { Extension, Extensions } from "../../wasm/js/extensions.js";
 export { types } from "../../wasm/js/types.js";
 export { type Connection, DatabaseError, Db as PGlite, type SessionOptions };
 
@@ -42,9 +45,8 @@ function reassemble(receiver: Receiver): (chunk: Buffer) => void {
 
 class Sockets implements Connector {
   readonly #open = new Set<Socket>();
-  /** Only a waiting call keeps the process alive, through this timer. */
-  readonly #keepAlive = setInterval(() => undefined, 2 ** 30).unref();
-  #requests = 0;
+  /** Only a waiting call keeps the process alive. */
+  readonly #keepAlive = new KeepAlive();
 
   private constructor(readonly database: NativeDatabase) {}
 
@@ -71,8 +73,7 @@ class Sockets implements Connector {
   }
 
   countRequests(change: 1 | -1): void {
-    if ((this.#requests += change) > 0) this.#keepAlive.ref();
-    else this.#keepAlive.unref();
+    this.#keepAlive.count(change);
   }
 
   async close(): Promise<void> {
@@ -80,7 +81,7 @@ class Sockets implements Connector {
       await this.database.closeAsync();
     } finally {
       for (const socket of this.#open) socket.destroy();
-      clearInterval(this.#keepAlive);
+      this.#keepAlive.close();
     }
   }
 }
@@ -103,14 +104,20 @@ export class Db extends Connection {
   }
 
   /** Opens a database and waits until it is ready. */
-  static async open(target?: string | Options, options?: Options): Promise<Db> {
+  static async open<E extends Extensions = Record<never, never>>(
+    target?: string | (Options & { extensions?: E }),
+    options?: Options & { extensions?: E },
+  ): Promise<Db & Namespaces<E>> {
     const db = new Db(target, options);
     await db.waitReady.catch((error: Error) => db.close().then(() => Promise.reject(error)));
-    return db;
+    return db as Db & Namespaces<E>;
   }
 
   /** PGlite's name for `open`. */
-  static create(target?: string | Options, options?: Options): Promise<Db> {
+  static create<E extends Extensions = Record<never, never>>(
+    target?: string | (Options & { extensions?: E }),
+    options?: Options & { extensions?: E },
+  ): Promise<Db & Namespaces<E>> {
     return Db.open(target, options);
   }
 
@@ -118,7 +125,7 @@ export class Db extends Connection {
   async connect(options: SessionOptions = {}): Promise<Connection> {
     checkOptions(options, SESSION_OPTIONS);
     const connection = new Connection(this.#sockets, { ...this.#options, ...options });
-    await connection.waitReady;
+    await connection.waitReady.catch((error: Error) => connection.close().then(() => Promise.reject(error)));
     return connection;
   }
 
@@ -137,6 +144,6 @@ export class Db extends Connection {
 
   /** Waits for this session's calls, then ends all sessions that came from this object. */
   override close(): Promise<void> {
-    return (this.#closed ??= super.close().then(async () => (await this.#sockets.catch(() => undefined))?.close()));
+    return (this.#closed ??= super.close().finally(async () => (await this.#sockets.catch(() => undefined))?.close()));
   }
 }

@@ -1,9 +1,10 @@
 // The synchronous interface, in the style of better-sqlite3. The SQL is PostgreSQL's.
 
-import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
+import { bytesOf } from "../../wasm/js/kinds.js";
 import { CairnError } from "./error.js";
 import { type FunctionOptions, Functions, type SqlFunction } from "./functions.js";
 import { NativeDatabase, type Session } from "./native.js";
@@ -184,26 +185,38 @@ const FIXED_PRAGMAS = new Map<string, { accepted: RegExp; value: string | number
   ["foreign_keys", { accepted: /^(on|true|yes|1)$/, value: 1 }],
 ]);
 
+/** Calls `work` with an unused path, and then deletes the file. A database that has opened it keeps its contents. */
+function withTemporaryFile<T>(work: (path: string) => T): T {
+  const directory = mkdtempSync(join(tmpdir(), "cairn-"));
+  try {
+    return work(join(directory, "data"));
+  } finally {
+    rmSync(directory, { recursive: true });
+  }
+}
+
 /** A database with one session. */
 export class Database {
+  readonly name: string;
   readonly #session: Session;
   readonly #context: Context;
   readonly #functions: Functions;
 
   /**
-   * Opens a data directory, a baked file, `:memory:` or a URL. `options` are configuration keys, `readonly`,
+   * Opens a data directory, a baked file or its contents, `:memory:` or a URL. `options` are configuration keys, `readonly`,
    * `fileMustExist` and `timeout`, which limits each wait for a lock, in milliseconds.
    */
-  constructor(
-    readonly name = ":memory:",
-    options: Options = {},
-  ) {
+  constructor(target: string | Uint8Array = ":memory:", options: Options = {}) {
     const { readonly, fileMustExist, timeout, ...keys } = options;
-    if (readonly && this.memory) throw new TypeError("a database in memory cannot be readonly");
+    const bytes = bytesOf(target);
+    const name = (this.name = bytes ? ":memory:" : (target as string));
+    if (readonly && this.memory && !bytes) throw new TypeError("a database in memory cannot be readonly");
     if ((readonly || fileMustExist) && !this.memory && !name.includes("://") && !existsSync(name)) {
       throw new CairnError({ error: `${name} does not exist`, code: "58P01" });
     }
-    const database = NativeDatabase.open(name || ":memory:", keys);
+    const database = bytes
+      ? withTemporaryFile((path) => (writeFileSync(path, bytes), NativeDatabase.open(path, keys)))
+      : NativeDatabase.open(name || ":memory:", keys);
     try {
       this.#session = database.connect();
       this.#context = { session: this.#session, schema: new Schema(this.#session), lastInsertRowid: 0 };
@@ -271,13 +284,7 @@ export class Database {
 
   /** Returns the contents of such a file. */
   serialize(): Uint8Array {
-    const directory = mkdtempSync(join(tmpdir(), "cairn-"));
-    try {
-      this.#session.database.bakeNow(join(directory, "data"));
-      return readFileSync(join(directory, "data"));
-    } finally {
-      rmSync(directory, { recursive: true });
-    }
+    return withTemporaryFile((path) => (this.#session.database.bakeNow(path), readFileSync(path)));
   }
 
   /** Wraps `work`, so that it commits if it returns and rolls back if it throws. A nested call uses a savepoint. */

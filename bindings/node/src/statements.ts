@@ -1,9 +1,10 @@
 // Typed statements, through the addon in statements.c.
 
+import { bytesOf, isBytes } from "../../wasm/js/kinds.js";
 import { CairnError, type ErrorFields } from "./error.js";
 import { type Session, text } from "./native.js";
 import { requireInPackage } from "./package.js";
-import { type Columns, type Parameters, type RawResult, decoder, encode, isPlainObject, toText } from "./values.js";
+import { type Columns, type Parameters, type RawResult, decoder, encode, isPlainObject, toText, wellFormed } from "./values.js";
 
 /** A value that the addon converts. An array holds the text of JSON. */
 type Value = null | boolean | number | string | Uint8Array | [string];
@@ -82,12 +83,12 @@ function toValue(value: unknown): Value {
     // A text column keeps JavaScript's spelling of an exponent.
     if (value === 0 || (Math.abs(value) >= 1e-4 && Math.abs(value) <= 2 ** 53)) return value;
   } else if (typeof value === "string") {
-    if (!/\p{Surrogate}/u.test(value)) return value;
+    return wellFormed(value);
   } else if (value === null || typeof value === "boolean") {
     return value;
-  } else if (value instanceof Uint8Array) {
+  } else if (isBytes(value)) {
     // The caller may change the bytes after `bind`.
-    return new Uint8Array(value);
+    return bytesOf(value)!.slice();
   }
   return [encode(value, true)];
 }

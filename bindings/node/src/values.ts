@@ -1,5 +1,7 @@
 // The conversion between JavaScript values and the JSON of the C library.
 
+import { bytesOf, isBytes, isDate, kindOf } from "../../wasm/js/kinds.js";
+
 /** Configuration keys, such as `{ "instance.memtx.memory": "1G" }`. */
 export type Options = Readonly<Record<string, string | number | boolean>>;
 
@@ -26,12 +28,20 @@ export interface Columns extends Pick<RawResult, "columns" | "types"> {
 }
 
 export function isPlainObject(value: unknown): value is Record<string, unknown> {
-  return typeof value === "object" && value !== null && [Object.prototype, null].includes(Object.getPrototypeOf(value) as object);
+  if (kindOf(value) !== "Object") return false;
+  // Each realm has its own Object.prototype.
+  const prototype = Object.getPrototypeOf(value) as object | null;
+  return prototype === null || (Object.getPrototypeOf(prototype) === null && Object.hasOwn(prototype, "isPrototypeOf"));
+}
+
+/** Replaces each lone surrogate with U+FFFD, as an encoder for UTF-8 does. */
+export function wellFormed(text: string): string {
+  return text.replace(/\p{Surrogate}/gu, "\ufffd");
 }
 
 /** Returns a value, followed by its description. Unless `isTyped`, the statement decides its type. */
 export function encode(value: unknown, isTyped: boolean): string {
-  return `${JSON.stringify(parameter(value))} ${JSON.stringify(describe(value, isTyped))}`;
+  return `${JSON.stringify(parameter(value), jsonValue)} ${JSON.stringify(describe(value, isTyped))}`;
 }
 
 /** Returns a value in PostgreSQL's text format for this type. */
@@ -48,33 +58,37 @@ export function toText(value: unknown, type: string): string {
     };
     return `{${Array.from(value, element).join(",")}}`;
   }
-  const plain = /^(date|time|timestamp)$/.test(type) ? localTime(value) : parameter(value);
+  const plain = /^(date|time)$/.test(type) ? localTime(value) : parameter(value);
   return typeof plain === "string" ? plain : JSON.stringify(plain);
+}
+
+function jsonValue(_key: string, value: unknown): unknown {
+  return typeof value === "string" ? wellFormed(value) : value;
 }
 
 function describe(value: unknown, isTyped: boolean): unknown {
   const elements = Array.isArray(value) ? (value as unknown[]).flat(6).filter((element) => element !== null) : [value];
   const type = isTyped ? typeOf(elements) : "unknown";
-  if (!elements.some((element) => element instanceof Date)) return type;
-  return { type, local: localTime(value), local_for: ["date", "time", "timestamp"] };
+  if (!elements.some(isDate)) return type;
+  return { type, local: localTime(value), local_for: ["date", "time"] };
 }
 
 /** Returns the common SQL type of values, or null if their JSON shows it. */
 function typeOf(values: unknown[]): string | null {
   if (values.every((value) => Number.isFinite(value))) return null;
   if (values.every((value) => typeof value === "number")) return "float8";
-  if (values.every((value) => value instanceof Date)) return "timestamptz";
-  if (values.every((value) => value instanceof Uint8Array)) return "bytea";
+  if (values.every(isDate)) return "timestamptz";
+  if (values.every(isBytes)) return "bytea";
   if (!values.every((value) => typeof value === "bigint" || typeof value === "number")) return null;
   const fits = (value: bigint | number) =>
     typeof value === "bigint" ? BigInt.asIntN(64, value) === value : Number.isSafeInteger(value);
   return values.every(fits) ? "int8" : "numeric";
 }
 
-/** JavaScript reads a time without a zone as local time, so it is also written as that. */
+/** Returns a `Date` as local time, for its calendar day or its time of day. */
 function localTime(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(localTime);
-  if (!(value instanceof Date)) return parameter(value);
+  if (!isDate(value)) return parameter(value);
   const shifted = new Date(0);
   shifted.setUTCFullYear(value.getFullYear(), value.getMonth(), value.getDate());
   shifted.setUTCHours(value.getHours(), value.getMinutes(), value.getSeconds(), value.getMilliseconds());
@@ -83,12 +97,14 @@ function localTime(value: unknown): unknown {
 
 function parameter(value: unknown): unknown {
   if (typeof value === "bigint" || (typeof value === "number" && !Number.isFinite(value))) return String(value);
-  if (value === null || ["string", "number", "boolean"].includes(typeof value) || isPlainObject(value)) return value;
+  if (typeof value === "string") return wellFormed(value);
+  if (value === null || ["number", "boolean"].includes(typeof value) || isPlainObject(value)) return value;
   if (Array.isArray(value)) return Array.from(value, parameter);
-  if (value instanceof Uint8Array) return `\\x${Buffer.from(value).toString("hex")}`;
-  if (value instanceof Date) return value.toISOString();
+  const bytes = isBytes(value) && bytesOf(value);
+  if (bytes) return `\\x${Buffer.from(bytes).toString("hex")}`;
+  if (isDate(value)) return value.toISOString();
   if (typeof value === "object" && "toJSON" in value) return value;
-  throw new TypeError(`cannot send a parameter of type ${Object.prototype.toString.call(value).slice(8, -1)}`);
+  throw new TypeError(`cannot send a parameter of type ${kindOf(value)}`);
 }
 
 function timestamp(text: string): Date | string {

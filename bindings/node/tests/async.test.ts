@@ -81,11 +81,22 @@ void test("a server accepts psql, and closing the database ends its queries", as
   await assert.rejects(own.exec("SELECT 1"), { code: "08003" });
 });
 
-void test("a Date is local time in a type without a zone", async () => {
+void test("a Date is its local day as a date, and a time in the session's zone as a timestamp", async () => {
   process.env.TZ = "Europe/Berlin";
   const day = new Date(2026, 0, 15);
   const { rows } = await db.query("SELECT ?::timestamp, ?::date, ?::timestamptz, ?::text", [day, day, day, day]);
-  assert.deepEqual(rows, [{ timestamp: "2026-01-15 00:00:00", date: "2026-01-15", timestamptz: day, text: day.toISOString() }]);
+  assert.deepEqual(rows, [{ timestamp: "2026-01-14 23:00:00", date: "2026-01-15", timestamptz: day, text: day.toISOString() }]);
+  const session = await db.connect();
+  await session.exec("CREATE TEMPORARY TABLE token (until timestamp, history timestamp[])");
+  for (const zone of ["UTC", "Asia/Tokyo", "America/Lima"]) {
+    await session.exec(`SET TIME ZONE '${zone}'`);
+    for (const ahead of [-3_000_000, 3_000_000]) {
+      const until = new Date(Date.now() + ahead);
+      const sql = "INSERT INTO token VALUES (?, ?) RETURNING until < now() AS past, until = history[1] AS same";
+      assert.deepEqual((await session.query(sql, [until, [until]])).rows, [{ past: ahead < 0, same: true }], zone);
+    }
+  }
+  await session.close();
 });
 
 void test("all calls have the same session state", async () => {

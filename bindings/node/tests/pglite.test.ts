@@ -3,6 +3,7 @@ import { execFileSync } from "node:child_process";
 import { test } from "node:test";
 
 import { PGlite } from "cairn-embedded/pglite";
+import { live } from "cairn-embedded/pglite/live";
 import { identifier } from "cairn-embedded/template";
 
 void test("PGlite's interface on a data directory", async () => {
@@ -26,4 +27,20 @@ void test("PGlite's interface on a data directory", async () => {
   const input = `import { PGlite } from "cairn-embedded/pglite"; console.log((await new PGlite("pglite").query("TABLE t")).rows)`;
   assert.match(execFileSync(process.execPath, ["--input-type=module"], { input }).toString(), /2026-01-31/);
   await assert.rejects(PGlite.create("idb://shop"), { code: "0A000" });
+});
+
+void test("live queries, bytes and dates, under fake timers", async (context) => {
+  context.mock.timers.enable();
+  process.env.TZ = "Asia/Tokyo";
+  const db = await PGlite.create({ extensions: { live } });
+  context.mock.timers.runAll();
+  await db.exec("CREATE TABLE t (until timestamp, body bytea)");
+  const query = await db.live.query("SELECT until < now() AS past, body FROM t");
+  const changed = new Promise((resolve) => query.subscribe(({ rows }) => resolve(rows)));
+  const { rows } = await db.query<{ now: Date }>("SELECT now()");
+  await db.query("INSERT INTO t VALUES ($1, $2)", [new Date(Number(rows[0]?.now) - 60_000), Uint8Array.of(0, 255).buffer]);
+  // A listener alone does not keep the process alive.
+  await db.exec("SELECT");
+  assert.deepEqual(await changed, [{ past: true, body: Uint8Array.of(0, 255) }]);
+  await db.close();
 });

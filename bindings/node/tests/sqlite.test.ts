@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
+import { runInNewContext } from "node:vm";
 
 import Database from "cairn-embedded/sqlite";
 
@@ -81,7 +82,14 @@ void test("parameters keep their types", () => {
     ["length(?)", [Buffer.from("abc")], 3],
     ["text '7' = ?", [7], true],
     ["?", [noon], noon],
-    ["?::timestamp", [midnight], "2026-01-15 00:00:00"],
+    ["?::timestamp", [midnight], "2026-01-14 23:00:00"],
+    ["?::text", ["a😀".slice(0, 2)], "a\ufffd"],
+    ["?::text[]", [["😀".slice(1)]], ["\ufffd"]],
+    ["?::jsonb", [{ a: "😀".slice(1) }], { a: "\ufffd" }],
+    ["?", [Uint8Array.of(0, 255).buffer], Buffer.of(0, 255)],
+    ["?", [new DataView(Uint8Array.of(9, 0, 255).buffer, 1)], Buffer.of(0, 255)],
+    ["?::bytea[]", [[runInNewContext("Uint8Array.of(255)")]], [Buffer.of(255)]],
+    ["?", [runInNewContext("new Date(0)")], new Date(0)],
     ["?::date", [midnight], "2026-01-15"],
     ["?::date[]", [[midnight, null]], ["2026-01-15", null]],
     ["date '2026-01-15' < ?", [noon], true],
@@ -189,4 +197,14 @@ void test("SQL functions in JavaScript", () => {
   assert.throws(() => reader.exec("TABLE v"), { code: "42883" });
   assert.equal(reader.function("addTwo", add).prepare("TABLE v").pluck().get(), 3);
   reader.close();
+});
+
+void test("the result of serialize opens", () => {
+  const db = new Database().exec("CREATE TABLE t AS SELECT 1 AS n");
+  const copy = new Database(db.serialize());
+  db.close();
+  assert.deepEqual(copy.prepare("TABLE t").all(), [{ n: 1 }]);
+  assert.throws(() => copy.exec("DELETE FROM t"), { code: "25006" });
+  copy.close();
+  assert.throws(() => new Database(Buffer.from("not a database")), /baked/);
 });

@@ -1,27 +1,30 @@
 // PGlite's interface over one session.
 
 import { failure, type Notice } from "./error.js";
-import { type BackendMessage, concat, Writer } from "./protocol.js";
+import { type Extensions, setUpExtensions } from "./extensions.js";
+import { type BackendMessage, concat, Reader, Writer } from "./protocol.js";
 import type { Bytes, Connector } from "./server.js";
 import { Session } from "./session.js";
 import { quoteIdentifier } from "./sql-text.js";
 import { type DescribeQueryResult, type QueryOptions, type Results, type Row, Statements } from "./statements.js";
 import { query as template } from "./template.js";
 import type { Conversions } from "./types.js";
+import { isStartupMessage } from "./wire.js";
 
 export interface SessionOptions extends Conversions {
   username?: string;
   database?: string;
   /** Parameters such as `search_path`. Unlike the effect of SET, they survive a reconnection. */
   settings?: Record<string, string>;
+  /** Extensions with PGlite's interface, such as `live`. Each key becomes a property of the session. */
+  extensions?: Extensions;
 }
 
-export const SESSION_OPTIONS = ["username", "database", "settings", "parsers", "serializers"];
+export const SESSION_OPTIONS = ["username", "database", "settings", "parsers", "serializers", "extensions"];
 
 export function checkOptions(options: object, known: string[]): void {
   const [name] = Object.entries(options).find(([name, value]) => value && !known.includes(name)) ?? [];
-  const hint = name === "extensions" ? "Cairn's extensions are built in. Use CREATE EXTENSION." : undefined;
-  if (name) throw failure("0A000", `the option "${name}" is not supported`, hint);
+  if (name) throw failure("0A000", `the option "${name}" is not supported`);
 }
 
 export interface ExecProtocolOptions {
@@ -72,6 +75,9 @@ export class Connection {
   readonly #exchanges = new Queue();
   readonly #listeners = new Map<string, Set<Listener>>();
   readonly #globalListeners = new Set<GlobalListener>();
+  readonly #connectListeners = new Set<() => void>();
+  readonly #opened: Promise<unknown>;
+  #closeExtensions: (() => Promise<void>) | undefined;
   #session!: Session;
   #statements!: Statements;
   #isOpen = false;
@@ -79,13 +85,25 @@ export class Connection {
 
   /** Use `Db.connect`. */
   constructor(server: Promise<Connector>, options: SessionOptions) {
-    this.waitReady = this.#exchanges.run(async () => {
+    const opened = this.#exchanges.run(async () => {
       const { username: user = "postgres", database = "postgres", settings } = options;
-      const events = { onNotification: this.#notify.bind(this), onEnd: this.#keepListening.bind(this) };
+      const events = {
+        onNotification: this.#notify.bind(this),
+        onEnd: this.#keepListening.bind(this),
+        onConnect: () => this.#connectListeners.forEach((listener) => queueMicrotask(listener)),
+      };
       this.#session = new Session(await server, { ...settings, user, database }, events);
       this.#statements = new Statements(this.#session, options);
+      const extensions = await setUpExtensions(this, options.extensions ?? {});
       await this.#session.connected();
       this.#isOpen = true;
+      return extensions;
+    });
+    this.#opened = opened;
+    // Extensions run statements when they start, so that must happen outside the queue.
+    this.waitReady = opened.then(async (extensions) => {
+      await extensions.start();
+      this.#closeExtensions = extensions.close;
     });
   }
 
@@ -176,9 +194,16 @@ export class Connection {
     const [flushed, chunks] = [concat([message, new Writer().begin("H").finish()]), [] as Bytes[]];
     // A simple ROLLBACK must be able to end a transaction whose connection is lost.
     const sql = String.fromCharCode(message[0] ?? 0) === "Q" ? new TextDecoder().decode(message.subarray(5, -1)) : "";
-    const messages = await this.#exchange(async () =>
-      (await this.#session.connected(sql)).exchange(flushed, (bytes) => chunks.push(bytes)),
-    );
+    // Clients of `pglite-socket` share this session, so their messages neither start nor end it.
+    if (message.length === 5 && String.fromCharCode(message[0]!) === "X") return { messages: [], data: concat([]) };
+    const messages = await this.#exchange(async () => {
+      const wire = await this.#session.connected(sql);
+      if (!isStartupMessage(message)) return wire.exchange(flushed, (bytes) => chunks.push(bytes));
+      chunks.push(wire.greeting());
+      const [reader, greeting] = [new Reader(chunks[0]!), [] as BackendMessage[]];
+      for (let next; (next = reader.next());) greeting.push(next);
+      return greeting;
+    });
     for (const response of messages) {
       if (response.name === "notice") onNotice?.(response);
       if (response.name === "error" && throwOnError) throw response;
@@ -222,15 +247,39 @@ export class Connection {
     this.#globalListeners.delete(callback);
   }
 
+  /** Calls `callback` after each reconnection, before which notifications may have been lost. */
+  onReconnect(callback: () => void): () => void {
+    this.#connectListeners.add(callback);
+    return () => void this.#connectListeners.delete(callback);
+  }
+
+  /** Only waits for the exchange in progress, because each commit is flushed. */
+  syncToFs(): Promise<void> {
+    return this.#exchange(() => undefined);
+  }
+
+  /** PGlite's Emscripten module, which `pgDump` of `pglite-tools` needs. */
+  get Module(): never {
+    const hint = "Instead of pgDump, run cairn dump on the result of bake().";
+    throw failure("0A000", "PGlite's Emscripten module is not supported", hint);
+  }
+
   /** Does nothing, because each type is looked up on its first use. */
   async refreshArrayTypes(): Promise<void> {}
 
   /** Waits for the earlier calls, then ends the session, which rolls back an open transaction. */
   close(): Promise<void> {
-    return (this.#closing ??= this.#inTurn(() => {
-      this.#isOpen = false;
-      this.#session.close();
-    }).catch(() => undefined));
+    const end = () =>
+      this.#inTurn(() => {
+        this.#isOpen = false;
+        this.#session.close();
+      }).catch(() => undefined);
+    const fail = (error: Error) => end().then(() => Promise.reject(error));
+    return (this.#closing ??= this.#closeExtensions?.().then(end, fail) ?? end());
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
   }
 
   #inTurn<T>(call: () => T | Promise<T>): Promise<T> {
@@ -239,7 +288,7 @@ export class Connection {
 
   #exchange<T>(call: () => T | Promise<T>): Promise<T> {
     return this.#exchanges.run(() =>
-      this.#isOpen ? call() : this.waitReady.then(() => Promise.reject(failure("08003", "the session is closed"))),
+      this.#isOpen ? call() : this.#opened.then(() => Promise.reject(failure("08003", "the session is closed"))),
     );
   }
 

@@ -2,9 +2,9 @@
 
 import { type DatabaseError, failure } from "./error.js";
 import { Instance } from "./module.js";
-import { isNode } from "./node.js";
 import type { Bytes, Channel, ExportFormat, Receiver, Server } from "./server.js";
 import { type Storage, writeArchive } from "./storage.js";
+import { KeepAlive, monotonicMs, nextTask, startTimer } from "./timers.js";
 
 /** The module's stack for recursions. It must run out before that of the JavaScript engine, which a worker halves. */
 const STACK_BYTES = ("WorkerGlobalScope" in globalThis ? 256 : 512) << 10;
@@ -12,22 +12,14 @@ const TIMER_MS_MAX = 60_000;
 
 export const closedError = (): DatabaseError => failure("08003", "the database is closed");
 
-/** Lets the event loop run once. Browsers would delay a nested timer. */
-function nextTask(work: () => void): void {
-  if (isNode) return void setImmediate(work);
-  const { port1, port2 } = new MessageChannel();
-  port1.onmessage = () => (port1.close(), work());
-  port2.postMessage(null);
-}
-
 export class Engine implements Server {
   #instance: Instance | undefined;
   #starting: Promise<Instance> | undefined;
   #isClosed = false;
   readonly #receivers = new Map<number, Receiver>();
   #lastConnection = 0;
-  #requests = 0;
-  #timer: ReturnType<typeof setTimeout> | undefined;
+  readonly #keepAlive = new KeepAlive();
+  #stopTimer: (() => void) | undefined;
   #timerDue = Infinity;
   /** Whether the last poll has left tasks ready, and whether another one is scheduled for them. */
   #isBusy = false;
@@ -62,8 +54,9 @@ export class Engine implements Server {
   async export(format: ExportFormat): Promise<Bytes> {
     let instance = await this.start();
     if (format === "archive") {
-      if ("slots" in this.source) return writeArchive(this.source.slots);
-      throw failure("0A000", "a baked database has no data directory");
+      if (!("slots" in this.source)) throw failure("0A000", "a baked database has no data directory");
+      this.#releaseSequences();
+      return writeArchive(this.source.slots);
     }
     while (this.#isBusy || instance !== this.#instance) {
       await new Promise<void>(nextTask);
@@ -78,15 +71,22 @@ export class Engine implements Server {
   }
 
   countRequests(change: 1 | -1): void {
-    this.#requests += change;
-    this.#holdProcess();
+    this.#keepAlive.count(change);
   }
 
   async close(): Promise<void> {
     if (this.#isClosed) return;
     this.#isClosed = true;
+    this.#releaseSequences();
     this.#stop(closedError());
+    this.#keepAlive.close();
     if ("slots" in this.source) await this.source.close();
+  }
+
+  /** Stores the exact positions of the sequences. If that fails, the files only skip some values. */
+  #releaseSequences(): void {
+    const instance = this.#instance;
+    if (instance && "slots" in this.source) this.#run(instance, () => instance.exports.cairn_release_sequences());
   }
 
   async #open(): Promise<Instance> {
@@ -144,27 +144,22 @@ export class Engine implements Server {
       nextTask(() => ((this.#isScheduled = false), this.#poll()));
     }
     // An earlier timer stays, because setting one costs as much as a short query.
-    const due = performance.now() + Math.min(delay, TIMER_MS_MAX);
+    const due = monotonicMs() + Math.min(delay, TIMER_MS_MAX);
     if (this.#isBusy || due > this.#timerDue - 1) return;
-    clearTimeout(this.#timer);
+    this.#stopTimer?.();
     this.#timerDue = due;
-    this.#timer = setTimeout(
-      () => ((this.#timerDue = Infinity), this.#poll()),
-      Math.min(Math.ceil(delay), TIMER_MS_MAX),
-    );
-    this.#holdProcess();
+    this.#stopTimer = startTimer(Math.min(Math.ceil(delay), TIMER_MS_MAX), () => {
+      this.#timerDue = Infinity;
+      this.#poll();
+    });
   }
 
   #poll(): void {
     if (this.#instance) this.#run(this.#instance);
   }
 
-  #holdProcess(): void {
-    if (typeof this.#timer === "object") this.#timer[this.#requests > 0 ? "ref" : "unref"]();
-  }
-
   #stop(cause: DatabaseError): void {
-    clearTimeout(this.#timer);
+    this.#stopTimer?.();
     [this.#instance, this.#timerDue, this.#isBusy] = [undefined, Infinity, false];
     const receivers = [...this.#receivers.values()];
     this.#receivers.clear();

@@ -46,3 +46,6 @@ export function storageError(error: unknown): DatabaseError {
 export function fieldsOf(error: DatabaseError): Notice {
   return { ...error, message: error.message };
 }
+
+/** The end of a connection whose last request has not reached the database, so that it may be sent again. */
+export class UnsentError extends DatabaseError {}

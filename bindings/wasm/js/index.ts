@@ -2,6 +2,7 @@
 
 import { checkOptions, Connection, SESSION_OPTIONS, type SessionOptions } from "./connection.js";
 import { DatabaseError } from "./error.js";
+import type { Extensions, Namespaces } from "./extensions.js";
 import { openServer, type Options, type Target } from "./open.js";
 import type { Bytes, Server } from "./server.js";
 
@@ -9,6 +10,7 @@ export type { ExecProtocolOptions, Transaction } from "./connection.js";
 export type { Notice } from "./error.js";
 export type { BackendMessage } from "./protocol.js";
 export type { DescribeQueryResult, QueryOptions, Results, Row } from "./statements.js";
+export type { Extension, Extensions } from "./extensions.js";
 export { types } from "./types.js";
 export type { Connection, Db as PGliteInterface, Options, Options as PGliteOptions, SessionOptions, Target };
 export { DatabaseError, Db as PGlite };
@@ -33,14 +35,20 @@ export class Db extends Connection {
   }
 
   /** Opens a database and waits until it is ready. */
-  static async open(target?: Target | Options, options?: Options): Promise<Db> {
+  static async open<E extends Extensions = Record<never, never>>(
+    target?: Target | (Options & { extensions?: E }),
+    options?: Options & { extensions?: E },
+  ): Promise<Db & Namespaces<E>> {
     const db = new Db(target, options);
     await db.waitReady.catch((error: Error) => db.close().then(() => Promise.reject(error)));
-    return db;
+    return db as Db & Namespaces<E>;
   }
 
   /** PGlite's name for `open`. */
-  static create(target?: Target | Options, options?: Options): Promise<Db> {
+  static create<E extends Extensions = Record<never, never>>(
+    target?: Target | (Options & { extensions?: E }),
+    options?: Options & { extensions?: E },
+  ): Promise<Db & Namespaces<E>> {
     return Db.open(target, options);
   }
 
@@ -48,7 +56,7 @@ export class Db extends Connection {
   async connect(options: SessionOptions = {}): Promise<Connection> {
     checkOptions(options, SESSION_OPTIONS);
     const connection = new Connection(this.#server, { ...this.#options, ...options });
-    await connection.waitReady;
+    await connection.waitReady.catch((error: Error) => connection.close().then(() => Promise.reject(error)));
     return connection;
   }
 
@@ -71,7 +79,10 @@ export class Db extends Connection {
 
   /** Waits for this session's calls, then ends all sessions that came from this object. */
   override async close(): Promise<void> {
-    await super.close();
-    await (await this.#server.catch(() => undefined))?.close();
+    try {
+      await super.close();
+    } finally {
+      await (await this.#server.catch(() => undefined))?.close();
+    }
   }
 }

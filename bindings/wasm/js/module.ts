@@ -3,6 +3,7 @@
 import { type DatabaseError, failure, isFull, storageError } from "./error.js";
 import type { Bytes } from "./server.js";
 import { type Slot, writeAll } from "./storage.js";
+import { monotonicMs } from "./timers.js";
 
 interface Exports {
   memory: WebAssembly.Memory;
@@ -12,6 +13,7 @@ interface Exports {
   cairn_send(connection: number): void;
   cairn_disconnect(connection: number): void;
   cairn_poll(): number;
+  cairn_release_sequences(): void;
   cairn_bake(): number;
 }
 
@@ -27,7 +29,7 @@ let lastWall = 0;
 
 /** Returns distinct times, although browsers coarsen their clocks, so that `now()` separates commits. */
 function wallMicros(): number {
-  const [coarse, monotonic] = [Date.now(), performance.now()];
+  const [coarse, monotonic] = [Date.now(), monotonicMs()];
   if (Math.abs(monotonic + wallOffset - coarse) > 20) wallOffset = coarse - monotonic;
   const micros = Math.floor((monotonic + wallOffset) * 1000);
   return (lastWall = micros <= lastWall && lastWall - micros < 1e6 ? lastWall + 1 : micros);
@@ -126,7 +128,7 @@ export class Instance {
     return {
       clock_time_get: (clock: number, _precision: bigint, result: number) => {
         // Nanoseconds since 1970 exceed the precision of a number, so the halves are multiplied separately.
-        const micros = clock === REALTIME ? wallMicros() : Math.floor(performance.now() * 1000) + 2 ** 40;
+        const micros = clock === REALTIME ? wallMicros() : Math.floor(monotonicMs() * 1000) + 2 ** 40;
         const high = Math.floor(micros / 2 ** 32);
         const low = (micros - high * 2 ** 32) * 1000;
         this.#store(result, low);

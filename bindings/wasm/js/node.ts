@@ -2,7 +2,7 @@
 
 import { failure } from "./error.js";
 import type { Bytes } from "./server.js";
-import { checkEntries, type Slot, SLOT_NAMES, type Storage, writeAll } from "./storage.js";
+import { checkEntries, filesDeleted, type Slot, SLOT_NAMES, type Storage, writeAll } from "./storage.js";
 
 export const isNode = typeof globalThis.process?.getBuiltinModule === "function";
 
@@ -49,7 +49,11 @@ function fileSlot(file: number): Slot {
     read: (buffer, { at }) => (buffer.length ? fs.readSync(file, buffer, 0, buffer.length, at) : 0),
     write: (bytes, { at }) => fs.writeSync(file, bytes, 0, bytes.length, at),
     getSize: () => fs.fstatSync(file).size,
-    flush: () => fs.fdatasyncSync(file),
+    flush() {
+      fs.fdatasyncSync(file);
+      // A deleted file still accepts writes.
+      if (fs.fstatSync(file).nlink === 0) throw filesDeleted();
+    },
     truncate(size) {
       const before = this.getSize();
       if (size > before) writeAll(this, new Uint8Array(size - before), before);

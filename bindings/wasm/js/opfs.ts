@@ -1,10 +1,11 @@
 // Files in the origin private file system. Only a dedicated worker can open them.
 
-import { failure } from "./error.js";
+import { failure, isFull } from "./error.js";
 import { checkEntries, type Slot, SLOT_NAMES, type Storage } from "./storage.js";
 
 /** How long the browser may take to close the files of a worker that has ended. */
 const RELEASE_MS_MAX = 30_000;
+const MARK_PREFIX = ".id-";
 
 type Handle = Slot & { close(): void };
 type OpfsFile = FileSystemFileHandle & { createSyncAccessHandle?(): Promise<Handle> };
@@ -27,8 +28,25 @@ async function openHandle(file: OpfsFile): Promise<Handle> {
   }
 }
 
+export interface OpfsStorage extends Storage {
+  /** Returns whether the open files still belong to the directory. They accept writes even if they do not. */
+  exists(): Promise<boolean>;
+}
+
+/** Returns the name of a file that identifies this directory, even if another one takes its path. */
+async function mark(directory: FileSystemDirectoryHandle, names: string[]): Promise<string> {
+  const name = names.find((own) => own.startsWith(MARK_PREFIX)) ?? MARK_PREFIX + crypto.randomUUID();
+  try {
+    return (await directory.getFileHandle(name, { create: true })).name;
+  } catch (error) {
+    // A database must open although the quota is full.
+    if (isFull(error)) return SLOT_NAMES[0]!;
+    throw error;
+  }
+}
+
 /** After a failure the worker must end, which closes the files. */
-export async function opfsStorage(path: string): Promise<Storage> {
+export async function opfsStorage(path: string): Promise<OpfsStorage> {
   let directory = await navigator.storage.getDirectory().catch((error) => Promise.reject(noOpfs(String(error))));
   for (const name of path.split("/")) directory = await directory.getDirectoryHandle(name, { create: true });
   const names: string[] = [];
@@ -37,5 +55,9 @@ export async function opfsStorage(path: string): Promise<Storage> {
   const open = async (name: string) => openHandle(await directory.getFileHandle(name, { create: true }));
   // Only the first file usually has to wait for the previous owner.
   const slots = [await open(SLOT_NAMES[0]!), ...(await Promise.all(SLOT_NAMES.slice(1).map(open)))];
-  return { slots, close: () => slots.forEach((slot) => slot.close()) };
+  const name = await mark(directory, names);
+  const exists = () => directory.getFileHandle(name).then(Boolean, () => false);
+  // In Chromium, closing a deleted file never returns.
+  const close = async () => void ((await exists()) && slots.forEach((slot) => slot.close()));
+  return { slots, close, exists };
 }

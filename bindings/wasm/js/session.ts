@@ -1,14 +1,17 @@
 // A session that reconnects. It never runs a statement outside a transaction block that the caller believes is open,
 // and reports the loss of its settings. The caller makes one call at a time.
 
-import { type DatabaseError, failure, type Notice } from "./error.js";
+import { type DatabaseError, failure, type Notice, UnsentError } from "./error.js";
 import { type BackendMessage, Writer } from "./protocol.js";
 import type { Bytes, Connector } from "./server.js";
 import { blockEnd, quoteIdentifier } from "./sql-text.js";
+import { sleep } from "./timers.js";
 import { Wire, type WireEvents } from "./wire.js";
 
 /** A cancel request has no effect before its statement has started, so it is repeated. */
 const CANCEL_INTERVAL_MS = 50;
+/** How often a connection is started if the database's owner changes each time. */
+const CONNECT_ATTEMPTS = 20;
 const COPY_CHUNK_BYTES = 1 << 20;
 /** Matches all statements that directly create state which outlives their transaction, and a few others. */
 const SESSION_STATE =
@@ -20,6 +23,11 @@ export interface RunOptions {
   onNotice?: (notice: Notice) => void;
   /** Cancels the statement, which then fails with 57014. */
   signal?: AbortSignal;
+}
+
+export interface SessionEvents extends WireEvents {
+  /** A new connection listens on the channels. Notifications may have been lost before. */
+  onConnect(): void;
 }
 
 export class Session {
@@ -34,11 +42,15 @@ export class Session {
   constructor(
     private readonly server: Connector,
     private readonly parameters: Record<string, string>,
-    private readonly events: WireEvents,
+    private readonly events: SessionEvents,
   ) {}
 
   get isInTransaction(): boolean {
     return this.#lostBlock !== undefined || (this.#wire?.status ?? "I") !== "I";
+  }
+
+  get timeZone(): string {
+    return this.#wire?.settings.get("TimeZone") ?? "UTC";
   }
 
   /** Reconnects now, unless the next call must fail first. */
@@ -62,16 +74,15 @@ export class Session {
       if (end) this.#lostBlock = undefined;
       if (end !== "rollback") throw error;
     }
-    if (this.#wire) return this.#wire;
-    // A connection that fails to start must not cause another attempt.
-    const wire: Wire = new Wire(this.server, {
-      ...this.events,
-      onEnd: () => wire === this.#wire && this.events.onEnd(),
-    });
-    await wire.open(this.parameters);
-    const listens = [...this.channels].map((channel) => `LISTEN ${quoteIdentifier(channel)};`).join("");
-    if (listens) await wire.exchange(new Writer().begin("Q").string(listens).finish());
-    return (this.#wire = wire);
+    for (let attempt = 1; !this.#wire; attempt++) {
+      try {
+        this.#wire = await this.#connect();
+        this.events.onConnect();
+      } catch (error) {
+        if ((error as DatabaseError).code !== "08006" || attempt === CONNECT_ATTEMPTS) throw error;
+      }
+    }
+    return this.#wire;
   }
 
   /** Sends the messages that `write` builds for `sql`, or else a simple query. Throws the server's error. */
@@ -79,7 +90,8 @@ export class Session {
     const input = options.blob && new Uint8Array(await options.blob.arrayBuffer());
     const wire = this.#wire && !this.#wire.error ? this.#wire : await this.connected(sql);
     const stopWatching = options.signal && watch(wire, options.signal);
-    let messages: BackendMessage[];
+    const isStateless = !this.isInTransaction && !this.#hasState;
+    let messages: BackendMessage[] | undefined;
     try {
       const writer = this.#writer.clear();
       this.#hasState ||= SESSION_STATE.test(sql);
@@ -91,10 +103,11 @@ export class Session {
     } catch (error) {
       if (wire.error) this.#forgetConnection();
       if (blockEnd(sql)) this.#lostBlock = undefined;
-      throw error;
+      if (messages || !isStateless || !(error instanceof UnsentError)) throw error;
     } finally {
       if (stopWatching) await stopWatching();
     }
+    if (!messages) return this.run(sql, options, write);
     for (const message of messages) {
       if (message.name === "notice") options.onNotice?.(message);
       if (message.name === "error") throw Object.assign(message, { query: sql });
@@ -104,6 +117,18 @@ export class Session {
 
   close(): void {
     this.#wire?.end();
+  }
+
+  async #connect(): Promise<Wire> {
+    // A connection that fails to start must not cause a reconnection.
+    const wire: Wire = new Wire(this.server, {
+      ...this.events,
+      onEnd: () => wire === this.#wire && this.events.onEnd(),
+    });
+    await wire.open(this.parameters);
+    const listens = [...this.channels].map((channel) => `LISTEN ${quoteIdentifier(channel)};`).join("");
+    if (listens) await wire.exchange(new Writer().begin("Q").string(listens).finish());
+    return wire;
   }
 
   #forgetConnection(): void {
@@ -125,8 +150,7 @@ function watch(wire: Wire, signal: AbortSignal): () => Promise<void> {
   if (signal.aborted) throw failure("57014", "canceling statement due to user request");
   let [isRunning, cancelling] = [true, Promise.resolve()];
   const cancel = async () => {
-    const pause = () => new Promise((resolve) => setTimeout(resolve, CANCEL_INTERVAL_MS));
-    while (isRunning) await Promise.allSettled([wire.cancel(), pause()]);
+    while (isRunning) await Promise.allSettled([wire.cancel(), sleep(CANCEL_INTERVAL_MS)]);
   };
   const onAbort = () => void (cancelling = cancel());
   signal.addEventListener("abort", onAbort);

@@ -5,7 +5,7 @@ import type { BackendMessage } from "./protocol.js";
 import type { Bytes } from "./server.js";
 import type { RunOptions, Session } from "./session.js";
 import { numberPlaceholders, redirectBlob } from "./sql-text.js";
-import { type Conversions, isDateType, type Parser, type Serializer, TypeMap } from "./types.js";
+import { type Conversions, type Parser, type Serializer, TypeMap } from "./types.js";
 
 // eslint-disable-next-line @typescript-eslint/no-explicit-any -- Programs for PGlite read columns without a cast.
 export type Row<T = Record<string, any>> = T;
@@ -51,7 +51,7 @@ export class Statements {
     private readonly session: Session,
     private readonly defaults: Conversions,
   ) {
-    this.#types = new TypeMap(defaults);
+    this.#types = new TypeMap(defaults, () => session.timeZone);
   }
 
   async query<T>(text: string, params: readonly unknown[], options: QueryOptions): Promise<Results<T>> {
@@ -70,7 +70,7 @@ export class Statements {
       }
       values = queryParams.map(({ serializer }, at) => (params[at] == null ? null : String(serializer(params[at]))));
       if (this.#plain.size === CACHED_TEXTS_MAX) this.#plain.clear();
-      const isPlain = !isCustom && !queryParams.some((param) => isDateType(param.dataTypeID));
+      const isPlain = !isCustom && !queryParams.some((param) => this.#types.isDate(param.dataTypeID));
       if (isPlain && sql.length <= CACHED_LENGTH_MAX) this.#plain.add(sql);
     }
     const messages = await this.session.run(sql, options, (out) =>
@@ -107,12 +107,14 @@ export class Statements {
     };
   }
 
-  /** Finds out whether a type is an array. */
+  /** Finds out whether a type is an array or a domain, and then looks up the type that it contains. */
   async #lookUp(type: number): Promise<void> {
-    const sql = `SELECT e.oid, e.typdelim FROM pg_catalog.pg_type a JOIN pg_catalog.pg_type e ON e.oid = a.typelem
-      WHERE a.oid = ${type}::oid AND e.typarray = a.oid`;
+    const sql = `SELECT a.typbasetype, e.oid, e.typdelim FROM pg_catalog.pg_type a
+      LEFT JOIN pg_catalog.pg_type e ON e.oid = a.typelem AND e.typarray = a.oid WHERE a.oid = ${type}::oid`;
     const row = (await this.session.run(sql)).find((message) => message.name === "dataRow")?.fields;
-    this.#types.known.set(type, row ? { element: Number(row[0]), delimiter: row[1]! } : null);
+    const [base, element] = [Number(row?.[0] ?? 0), Number(row?.[1] ?? 0)];
+    if ((base || element) && !this.#types.known.has(base || element)) await this.#lookUp(base || element);
+    this.#types.known.set(type, base ? { base } : element ? { element, delimiter: row![2]! } : null);
   }
 
   async #results<T>(messages: BackendMessage[], options: QueryOptions): Promise<Results<T>[]> {

@@ -125,3 +125,7 @@ export function loadArchive(slots: Slot[], archive: Bytes): void {
 export function alreadyExists(): Error {
   return failure("42P04", "cannot use loadDataDir, because the database already exists");
 }
+
+export function filesDeleted(): Error {
+  return failure("58P01", "the database's files have been deleted");
+}

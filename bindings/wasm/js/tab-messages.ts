@@ -25,6 +25,8 @@ export type Request =
 export type Reply =
   | { kind: "welcome"; worker: string }
   | { kind: "refused"; error: Notice }
+  /** The worker stops. It has ignored all but the first `received` requests of this tab. */
+  | { kind: "closing"; received: number; error?: Notice }
   | { kind: "data"; id: number; bytes: Bytes }
   | { kind: "end"; id: number; error?: Notice };
 
@@ -35,15 +37,3 @@ export interface Port<Sent, Received> {
 
 /** The name of the owner's lock and of the discovery channel. */
 export const databaseKey = (path: string): string => `cairn:opfs://${path}`;
-
-/** Waits for a lock, and returns the function that releases it. */
-export function acquire(name: string, options: LockOptions = {}): Promise<() => void> {
-  return new Promise((granted, reject) => {
-    navigator.locks.request(name, options, () => new Promise<void>((release) => granted(release))).catch(reject);
-  });
-}
-
-/** Waits until the holder of a lock has ended. */
-export async function released(name: string, signal?: AbortSignal): Promise<void> {
-  (await acquire(name, { mode: "shared", signal }))();
-}

@@ -18,6 +18,10 @@ const LAST_RESPONSES: Record<string, BackendMessage["name"][]> = {
   F: ["readyForQuery"],
 };
 
+export function isStartupMessage(bytes: Uint8Array): boolean {
+  return int32At(bytes, 0) === bytes.length && int32At(bytes, 4) >> 16 === PROTOCOL_VERSION >> 16;
+}
+
 export interface WireEvents {
   onNotification(channel: string, payload: string): void;
   onEnd(): void;
@@ -30,6 +34,8 @@ export class Wire implements Receiver {
   error: DatabaseError | undefined;
   /** Whether the server waits for COPY data. */
   isCopying = false;
+  /** The settings that the server has reported. */
+  readonly settings = new Map<string, string>();
   #channel: Channel | undefined;
   #key = { processID: 0, secretKey: 0 };
   /** The kinds of the requests that have no complete response yet. The startup message counts as a query. */
@@ -68,6 +74,14 @@ export class Wire implements Receiver {
     this.#dropUnanswerable();
     this.#onBytes = onBytes;
     return this.#send(bytes);
+  }
+
+  /** Returns the response to a startup message, for a client that joins this session. */
+  greeting(): Bytes {
+    const writer = new Writer().begin("R").int32(0);
+    for (const [name, value] of this.settings) writer.begin("S").string(name).string(value);
+    writer.begin("K").int32(this.#key.processID).int32(this.#key.secretKey);
+    return writer.begin("Z").bytes(new TextEncoder().encode(this.status)).finish().slice();
   }
 
   /** Asks the server to cancel the running statement, and waits until it has processed the request. */
@@ -124,6 +138,8 @@ export class Wire implements Receiver {
         return;
       case "notification":
         return this.events.onNotification(message.channel, message.payload);
+      case "parameterStatus":
+        return void this.settings.set(message.parameterName, message.parameterValue);
       case "backendKeyData":
         return void (this.#key = message);
       case "copyInResponse": {

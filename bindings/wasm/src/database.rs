@@ -28,10 +28,13 @@ const ENGINES: [(&str, EngineCode); 2] = [("memtx", MEMTX_CODE), ("vinyl", Engin
 const SEGMENT_BYTES: u64 = 1 << 20;
 const SESSIONS_MAX: usize = 1_000;
 const HISTORY_MICROS: u64 = 3_600_000_000;
+/// Checkpoints and dumps contain the history, so it must stay small beside a browser's quota.
+const HISTORY_BYTES: u64 = 4 << 20;
 const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) struct Database {
     pub(crate) listener: Rc<ListenerContext>,
+    services: Rc<Maintenance>,
 }
 
 fn cannot_open(code: &str, cause: impl Display) -> SqlError {
@@ -53,7 +56,10 @@ impl Database {
             clock.clone(),
             kept_by_all(&engines),
         );
-        let retention = Retention { micros: if disk.is_some() { HISTORY_MICROS } else { 0 }, bytes: memory_bytes / 64 };
+        let retention = Retention {
+            micros: if disk.is_some() { HISTORY_MICROS } else { 0 },
+            bytes: HISTORY_BYTES.min(memory_bytes / 64),
+        };
         History::attach(&mut shard, History::new(retention, HISTORY_SETTINGS));
         let open = if let Some(disk) = disk {
             let place = Place { disk, dir: LOG_DIRECTORY.into() };
@@ -84,7 +90,14 @@ impl Database {
             hosts: None,
             keeps_readers: false,
         };
-        Ok(Self { listener: Rc::new(listener) })
+        Ok(Self { listener: Rc::new(listener), services })
+    }
+
+    /// Makes the exact positions of the sequences durable.
+    pub(crate) fn release_sequences(&self) {
+        // The flush takes the place of waiting for the commit.
+        drop(self.listener.core.release_sequence_reservations());
+        self.services.flush();
     }
 
     /// Writes all spaces as a baked file. No commit may be in progress.

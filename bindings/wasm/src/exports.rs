@@ -100,6 +100,15 @@ extern "C" fn cairn_poll() -> f64 {
     with_module(|module| module.scheduler.poll().as_secs_f64() * 1e3)
 }
 
+/// Stores the exact positions of the sequences, so that the files, or a copy of them, continue without a gap.
+#[unsafe(no_mangle)]
+extern "C" fn cairn_release_sequences() {
+    with_module(|module| {
+        let _tasks = module.scheduler.tasks.enter();
+        module.database.release_sequences();
+    });
+}
+
 /// Delivers the committed state as a baked file. The last `poll` must have left no task ready.
 #[unsafe(no_mangle)]
 extern "C" fn cairn_bake() -> bool {

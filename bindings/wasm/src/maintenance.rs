@@ -87,7 +87,7 @@ impl Maintenance {
     }
 
     /// Makes all submitted commits durable. A failed write is never retried, so it traps.
-    fn flush(&self) {
+    pub(crate) fn flush(&self) {
         let turn = |shard: &mut Shard| self.log.turn(shard, &mut CommitDelay::default(), 0);
         match self.log.with(|wal| wal.flush()).and_then(|_| self.core().with_shard(turn)) {
             Ok(_) if !self.core().has_failed() => return,

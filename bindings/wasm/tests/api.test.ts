@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
+import { runInNewContext } from "node:vm";
 import { Db, types } from "cairn-wasm";
 import { identifier, sql } from "cairn-wasm/template";
 import { eq } from "drizzle-orm";
@@ -64,6 +65,53 @@ await test("values return unchanged", async () => {
     for (const own of values) assert.deepEqual(await value(db, `SELECT $1::${type}`, own), own);
   }
   assert.deepEqual(await value(db, "SELECT $1::timestamptz", 20260115), new Date(20260115));
+});
+
+await test("binary parameters keep their bytes, and other objects are refused", async () => {
+  await db.exec("CREATE DOMAIN blob AS bytea");
+  const { buffer } = Uint8Array.of(9, 9, 0, 255, 9, 9);
+  const foreign = runInNewContext("[Uint8Array.of(0, 255), Uint8Array.of(0, 255).buffer]") as unknown[];
+  for (const own of [buffer.slice(2, 4), new DataView(buffer, 2, 2), new Int16Array(buffer, 2, 1), ...foreign]) {
+    for (const type of ["bytea", "blob"]) assert.equal(await value(db, `SELECT $1::${type}::text`, own), "\\x00ff");
+    assert.deepEqual(await value(db, "SELECT $1::bytea[]", [own]), [Uint8Array.of(0, 255)]);
+  }
+  for (const own of [new Blob(["a"]), [0, 255], { a: 1 }]) await fails(value(db, "SELECT $1::bytea", own), "22023");
+  for (const own of [new Map([[1, 2]]), { a: buffer }, new Blob(["a"]), Promise.resolve()]) {
+    for (const type of ["jsonb", "text"]) await fails(value(db, `SELECT $1::${type}`, own), "22023");
+  }
+  assert.equal(await value(db, "SELECT $1::text", runInNewContext("({ a: 1 })")), '{"a":1}');
+  assert.equal(await value(db, "SELECT $1::text", runInNewContext("new Date(0)")), "1970-01-01T00:00:00.000Z");
+  assert.deepEqual(await value(db, "SELECT $1::jsonb", Float32Array.of(1, 0.5)), [1, 0.5]);
+});
+
+await test("a timestamp is a time in the session's zone, as now() is", async () => {
+  const session = await db.connect();
+  await session.exec("CREATE TABLE token (until timestamp)");
+  for (const zone of ["DEFAULT", "'Asia/Tokyo'", "'America/St_Johns'", "-7", "INTERVAL '5:45'", "'UTC+3'"]) {
+    await session.exec(`SET TIME ZONE ${zone}`);
+    for (const ahead of [-3_000_000, 3_000_000]) {
+      const until = new Date(Date.now() + ahead);
+      const { rows } = await session.query("INSERT INTO token VALUES ($1) RETURNING *, until < now() AS past", [until]);
+      assert.deepEqual(rows, [{ until, past: ahead < 0 }], zone);
+    }
+    // In St. John's, the first time is skipped and the second is repeated.
+    for (const time of ["2026-03-08 02:30", "2026-11-01 01:30", "2026-11-01 00:30", "1800-01-01"]) {
+      const { rows } = await session.query(`SELECT timestamp '${time}' AS a, timestamp '${time}'::timestamptz AS b`);
+      assert.deepEqual(rows[0]!.a, rows[0]!.b, `${time} in ${zone}`);
+    }
+  }
+  await session.close();
+});
+
+await test("fake timers neither stop a database nor see its timers", () => {
+  const input = `import { mock } from "node:test";
+    mock.timers.enable();
+    for (const name of ["setTimeout", "setInterval", "setImmediate"]) globalThis[name] = () => process.exit(1);
+    globalThis.performance = { now: () => 0 };
+    const db = await (await import("cairn-wasm")).Db.open();
+    await db.exec("CREATE TABLE t AS SELECT generate_series(1, 100000); SELECT pg_sleep(0.01)");
+    await db.exec("SET statement_timeout = 10; SELECT pg_sleep(600)").catch((error) => console.log(error.code));`;
+  assert.match(execFileSync("node", ["--input-type=module"], { input, encoding: "utf8", timeout: 600_000 }), /57014/);
 });
 
 await test("a transaction commits or rolls back as a whole", async () => {
@@ -140,7 +188,7 @@ await test("bad input names its cause", async () => {
   await fails(db.connect({ username: "absent" }), "28000");
   await fails(Db.open("idb://shop"), "0A000", /idb/);
   await fails(Db.open("opfs://shop"), "0A000", /OPFS/);
-  await fails(Db.open({ extensions: {} } as object), "0A000", /extensions/);
+  await fails(Db.open({ fs: {} } as object), "0A000", /"fs"/);
   await fails(Db.open({ wasmModule: "absent.wasm" }), "58P01");
 });
 

@@ -9,6 +9,7 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { test } from "node:test";
 import type * as Cairn from "cairn-wasm";
+import type { live } from "cairn-wasm/live";
 import * as esbuild from "esbuild";
 import { chromium, type Page } from "playwright-core";
 import * as vite from "vite";
@@ -19,6 +20,7 @@ declare const window: {
   db: Cairn.Db;
   worker: Worker;
   heard: string;
+  live: typeof live;
   acknowledge(id: number): void;
 };
 
@@ -31,6 +33,7 @@ const TYPES: Record<string, string> = {
 const server = createServer((request, response) => {
   const { pathname } = new URL(request.url!, "http://localhost");
   const headers = { "content-type": TYPES[pathname.split(".").pop()!] ?? "text/plain" };
+  if (pathname === "/logout") return void response.writeHead(200, { "clear-site-data": '"storage"' }).end();
   fs.readFile(`.${pathname}`, (error, bytes) => response.writeHead(error ? 404 : 200, headers).end(bytes));
 }).listen(0, "127.0.0.1");
 await once(server, "listening");
@@ -39,13 +42,15 @@ const origin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
 const browser = await chromium.launchPersistentContext("profile", {
   executablePath: process.env.CHROMIUM ?? execSync("command -v chromium", { encoding: "utf8" }).trim(),
   args: ["--disable-gpu", "--disable-quic"],
+  ignoreDefaultArgs: ["--disable-back-forward-cache"],
 });
 browser.setDefaultTimeout(120_000);
 fs.writeFileSync(
   "plain.html",
   `<script type="module">
   import { Db } from "./node_modules/cairn-wasm/index.js";
-  window.Db = Db;
+  import { live } from "./node_modules/cairn-wasm/live.js";
+  Object.assign(window, { Db, live });
   window.Worker = class extends Worker { constructor(url) { super(url); window.worker = this; } };
 </script>`,
 );
@@ -100,6 +105,90 @@ await test("each tab has a session, and another tab takes over from the owner", 
   });
   assert.equal(await run(second, "SELECT min(id) FROM t"), "0");
   await second.close();
+});
+
+await test("a page that leaves or is frozen releases the database and its locks, and continues later", async () => {
+  fs.writeFileSync("other.html", "<p>other</p>");
+  const [first, second] = [await tab("frozen"), await tab("frozen")];
+  await run(first, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (0)");
+  await first.evaluate(async () => {
+    const session = await window.Db.open("opfs://frozen", { extensions: { live: window.live } });
+    await session.live.query("SELECT id FROM t", [], ({ rows }) => (window.heard = String(rows[0]!.id)));
+  });
+  const devtools = await browser.newCDPSession(first);
+  // Playwright cannot use a page from the back/forward cache, so this goes through DevTools.
+  const evaluate = async (expression: string) =>
+    (await devtools.send("Runtime.evaluate", { expression, awaitPromise: true })).result.value as unknown;
+  const until = async (condition: string) => {
+    while (!(await evaluate(condition).catch(() => false))) await second.waitForTimeout(20);
+  };
+  // Playwright keeps its pages visible, and Chromium freezes only hidden ones.
+  const announce = (event: string) => evaluate(`document.dispatchEvent(new Event("${event}"))`);
+  const navigate = (script: string, path: string) =>
+    evaluate(script).then(() => until(`location.pathname == "${path}"`));
+  const absences = [
+    [() => navigate('location.href = "other.html"', "/other.html"), () => navigate("history.back()", "/plain.html")],
+    [() => announce("freeze"), () => announce("resume")],
+  ] as const;
+  let id = 0;
+  for (const [leave, comeBack] of absences) {
+    for (const isOwner of [true, false]) {
+      if (isOwner) await second.evaluate(() => window.db.close());
+      await evaluate('db.exec("BEGIN; UPDATE t SET id = -1")');
+      if (isOwner) await second.evaluate(async () => void (window.db = await window.Db.open("opfs://frozen")));
+      await leave();
+      // The first call may still have gone to the worker that has ended.
+      await run(second, "SELECT");
+      assert.equal(await run(second, "UPDATE t SET id = id + 1 RETURNING id"), String(++id));
+      await comeBack();
+      assert.equal(await evaluate('db.exec("COMMIT").catch((error) => error.code)'), "08006");
+      await until(`window.heard == ${id}`);
+    }
+  }
+  await Promise.all([first.close(), second.close()]);
+});
+
+await test("a database opens and answers while its owner closes", async () => {
+  const page = await tab();
+  for (let delay = 0; delay < 24; delay++) {
+    const rows = await page.evaluate(async (delay) => {
+      const [owner, other] = [await window.Db.open("opfs://closing"), new window.Db("opfs://closing")];
+      await new Promise((done) => setTimeout(done, delay >> 1));
+      const closed = owner.close();
+      if (delay % 2) await closed;
+      const { rows } = await other.query("SELECT 1 AS n");
+      await Promise.all([closed, other.close()]);
+      return rows;
+    }, delay);
+    assert.deepEqual(rows, [{ n: 1 }]);
+  }
+  await page.close();
+});
+
+await test("nothing is acknowledged or read after the files are deleted", async () => {
+  const [owner, other] = [await tab("logout"), await tab("logout")];
+  for (const [page, sql] of [
+    [owner, "CREATE TABLE lost ()"],
+    [other, "TABLE old"],
+  ] as const) {
+    for (const own of [owner, other]) await run(own, "SELECT");
+    assert.equal(await run(owner, "CREATE TABLE old AS SELECT 1"), "ok");
+    await page.evaluate(async () => void (await fetch("/logout")));
+    assert.match(await run(page, sql), /^58P01 .*deleted/);
+    assert.equal(await run(page, "SELECT count(*) FROM pg_tables WHERE schemaname = 'public'"), "0");
+  }
+  await other.evaluate(() => window.db.close());
+  await run(owner, "SELECT");
+  await owner.evaluate(async () => {
+    await fetch("/logout");
+    await window.db.close();
+    window.db = await window.Db.open("opfs://logout");
+  });
+  await run(owner, "CREATE TABLE kept (id serial); INSERT INTO kept DEFAULT VALUES");
+  await owner.evaluate(() => window.db.close());
+  const reopened = await tab("logout");
+  assert.equal(await run(reopened, "INSERT INTO kept DEFAULT VALUES RETURNING id"), "2");
+  await Promise.all([owner, other, reopened].map((page) => page.close()));
 });
 
 await test("killed workers lose no acknowledged commit", async () => {

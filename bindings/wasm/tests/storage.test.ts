@@ -138,3 +138,32 @@ await test("deep recursion fails without ending the session", async () => {
     });
   }
 });
+
+await test("sequences continue without a gap after a close, and in a copy", async () => {
+  const next = (db: Db) => value(db, "INSERT INTO t DEFAULT VALUES RETURNING id");
+  const first = await Db.open("sequences");
+  await first.exec("CREATE TABLE t (id serial); INSERT INTO t DEFAULT VALUES");
+  await first.close();
+  const db = await Db.open("sequences");
+  assert.equal(await next(db), 2);
+  const copy = await db.clone();
+  assert.deepEqual([await next(copy), await next(db)], [3, 3]);
+  await Promise.all([copy.close(), db.close()]);
+});
+
+await test("no commit is acknowledged after the directory is removed", async () => {
+  const db = await Db.open("removed");
+  await db.exec("CREATE TABLE t (n int)");
+  fs.rmSync("removed", { recursive: true });
+  for (let attempt = 0; attempt < 2; attempt++) await fails(db.exec("INSERT INTO t VALUES (1)"), "58P01", /deleted/);
+  await db.close();
+});
+
+await test("history keeps the files small", async () => {
+  const db = await Db.open();
+  await db.exec("CREATE TABLE t AS SELECT 0 AS n, string_agg(md5(g::text), '') FROM generate_series(1, 3200) g");
+  for (let n = 0; n < 300; n++) await db.exec("UPDATE t SET n = n + 1");
+  const { size } = await db.dumpDataDir("none");
+  assert.ok(size < 16 << 20, `${size} bytes`);
+  await db.close();
+});

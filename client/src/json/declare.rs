@@ -60,6 +60,10 @@ impl Bound {
         };
         types.load(connection, declaration.types.iter())?;
         let texts = all.iter().enumerate().map(|(at, parameter)| match declaration.types.get(at) {
+            // A date that is declared as a timestamp still takes the local time.
+            Some(&Type::TIMESTAMP) if declaration.inferred.get(at) == Some(&Type::DATE) => {
+                parameter.text(&Type::DATE, false)
+            }
             Some(target) => parameter.text(element(target), types.encoding(target).is_array()),
             None => parameter.text(&Type::UNKNOWN, false),
         });
@@ -198,7 +202,12 @@ fn replaced(oids: &[u32], positions: &[usize], oid: u32) -> Vec<u32> {
 
 /// Returns the type to declare, or `None` if the inferred one represents the value at least as well.
 fn wanted_type(shape: &Shape, inferred: &Type) -> Option<Type> {
-    let (own, target) = (shape.own.as_ref()?, element(inferred));
+    let target = element(inferred);
+    if *target == Type::TIMESTAMP && shape.own.is_none() && !shape.local_for.is_empty() && !shape.is_local_for(target) {
+        // The value is an instant. The server converts it with the session's time zone, as it does `now()`.
+        return Some(if shape.is_list { Type::TIMESTAMPTZ_ARRAY } else { Type::TIMESTAMPTZ });
+    }
+    let own = shape.own.as_ref()?;
     if shape.is_local_for(target) {
         // A comparison with a date needs the time of day.
         return (*inferred == Type::DATE).then_some(Type::TIMESTAMP);
