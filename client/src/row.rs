@@ -17,6 +17,7 @@ pub struct Column {
     name: String,
     data_type: Type,
     source: (u32, i16),
+    type_modifier: i32,
 }
 
 impl Column {
@@ -36,10 +37,21 @@ impl Column {
         self.source
     }
 
+    /// Returns the type's modifier as in `pg_attribute.atttypmod`, or -1 if it has none.
+    #[doc(hidden)]
+    pub fn type_modifier(&self) -> i32 {
+        self.type_modifier
+    }
+
     pub(crate) fn parse_all(body: &RowDescriptionBody) -> Result<Arc<[Self]>> {
         let columns = body.fields().map(|field| {
             let source = (field.table_oid(), field.column_id());
-            Ok(Self { name: field.name().to_owned(), data_type: type_of(field.type_oid()), source })
+            Ok(Self {
+                name: field.name().to_owned(),
+                data_type: type_of(field.type_oid()),
+                source,
+                type_modifier: field.type_modifier(),
+            })
         });
         Ok(columns.collect::<Vec<_>>().map_err(Error::protocol)?.into())
     }

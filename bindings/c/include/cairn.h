@@ -142,8 +142,9 @@ int cairn_fetch(cairn_rows *rows, const cairn_value **values, char **error);
 /* Returns the number of values in a row. */
 size_t cairn_column_count(cairn_rows *rows);
 
-/* Returns {"columns": ["n"], "types": ["int4"], "oids": [23], "sources": [[16384, 1]]}, or NULL if the statement does not
- * return rows. A source is a table's OID and a column's number, or zeros. Do not free the string. */
+/* Returns {"columns": ["n"], "types": ["int4"], "oids": [23], "sources": [[16384, 1]], "modifiers": [-1]}, or NULL if the
+ * statement does not return rows. A source is a table's OID and a column's number, or zeros. A modifier is as in
+ * pg_attribute.atttypmod. Do not free the string. */
 const char *cairn_columns(cairn_rows *rows);
 
 /* Returns the number of rows returned or affected. It is -1 if the command reports none, or is still streaming. */

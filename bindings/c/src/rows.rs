@@ -54,7 +54,9 @@ impl Description {
         let type_names: Vec<&str> = columns.iter().map(|column| types.name(column.data_type())).collect();
         let oids: Vec<u32> = columns.iter().map(|column| column.data_type().oid()).collect();
         let sources: Vec<_> = columns.iter().map(Column::source).collect();
-        let json = json!({"columns": names, "types": type_names, "oids": oids, "sources": sources});
+        let modifiers: Vec<i32> = columns.iter().map(Column::type_modifier).collect();
+        let json =
+            json!({"columns": names, "types": type_names, "oids": oids, "sources": sources, "modifiers": modifiers});
         let json = CString::new(json.to_string()).ok();
         Self { columns: Some(columns), kinds, json }
     }

@@ -49,6 +49,42 @@ def test_arrow_types_and_errors() -> None:
     assert not con.in_transaction
 
 
+def test_arrow_omits_an_index_without_a_name() -> None:
+    con, frame = sqlite3.connect(":memory:"), pd.DataFrame({"i": range(8), "n": range(8)})
+    some = frame[frame.i.isin([1, 2, 6])]
+    assert [con.insert_arrow("t", own) for own in (some, frame, some, some.set_index("i"))] == [3, 8, 3, 3]
+    assert con.execute("TABLE t").fetch_arrow_table().column_names == ["i", "n"]
+
+
+def test_arrow_takes_a_schema() -> None:
+    con, frame = dbapi2.connect(":memory:", autocommit=True), pl.DataFrame({"i": [1]})
+    con.executescript('CREATE SCHEMA s; CREATE TABLE s.t (i int); CREATE TABLE "v1.0" (i int)')
+    for name, stored in [("s.t", "s.t"), ("s.New", 's."New"'), ('s."a.b"', 's."a.b"'), ("v1.0", '"v1.0"')]:
+        assert con.insert_arrow(name, frame) == 1
+        assert con.execute(f"TABLE {stored}").fetchall() == [(1,)]
+    with pytest.raises(dbapi2.Error, match='schema "absent"'):
+        con.insert_arrow("absent.t", frame)
+
+
+def test_arrow_types_do_not_depend_on_the_values() -> None:
+    con = sqlite3.connect(":memory:")
+    columns = "n::numeric(10, 2), n::numeric(50, 1), ARRAY[n]::numeric(7, 3)[], n / 3, inet '::1', n::text::xml"
+    for rows in ("SELECT 1.5", "SELECT 1234", "SELECT NULL", "SELECT 1 WHERE false"):
+        query = f"SELECT {columns} FROM (SELECT n::numeric FROM ({rows}) v (n)) w"
+        assert [str(kind) for kind in con.execute(query).fetch_arrow_table().schema.types] == [
+            "decimal128(10, 2)", "decimal256(50, 1)", "list<item: decimal128(7, 3)>", "decimal128(38, 20)", "string",
+            "string",
+        ]  # fmt: skip
+    assert con.execute("SELECT 1e30 AS n").fetch_arrow_table().to_pylist() == [{"n": 10**30}]
+
+
+def test_rows_ignore_the_case_of_names() -> None:
+    con = sqlite3.connect(":memory:")
+    con.row_factory = sqlite3.Row
+    row = con.execute('SELECT 1 AS userId, 2 AS a, 3 AS "A"').fetchone()
+    assert (row["userId"], row["USERID"], row["a"], row["A"]) == (1, 1, 2, 3)
+
+
 @pytest.mark.filterwarnings("ignore:pandas only supports")
 @pytest.mark.parametrize(("module", "method"), [(sqlite3, None), (dbapi2, "multi")])
 def test_pandas_without_sqlalchemy(module: Any, method: str | None) -> None:

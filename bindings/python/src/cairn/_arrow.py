@@ -4,6 +4,7 @@ import contextlib
 import importlib
 import itertools
 import json
+import re
 from typing import Any
 
 from ._connection import Connection
@@ -13,6 +14,10 @@ from ._values import CONVERTERS_WITH_INTERVALS, Description
 pa: Any = importlib.import_module("pyarrow")
 
 _BATCH_ROWS = 10_000
+# The precision and scale for a numeric column that declares none. A quotient has up to 20 decimal places.
+_DEFAULT_DIGITS = (38, 20)
+# A schema and a table, each as it is or in quotes.
+_QUALIFIED_NAME = re.compile(r'("(?:[^"]|"")+"|[^".]+)\.("(?:[^"]|"")+"|[^".]+)')
 
 _ARROW_TYPES = {
     "bool": pa.bool_(),
@@ -51,7 +56,18 @@ _SQL_TYPES = {
 }
 
 
-def _to_array(kind: str, values: list[Any]) -> Any:
+def _to_decimals(values: list[Any], digits: tuple[int, int] | None) -> Any:
+    if not all(value is None or value.is_finite() for value in values):
+        raise ValueError("a decimal must be finite")
+    precision, scale = digits or _DEFAULT_DIGITS
+    try:
+        return pa.array(values, (pa.decimal128 if precision <= 38 else pa.decimal256)(precision, scale))
+    except ValueError:
+        # Only the values can tell which type is wide enough.
+        return pa.array(values) if any(value is not None for value in values) else _to_decimals(values, None)
+
+
+def _to_array(kind: str, values: list[Any], digits: tuple[int, int] | None) -> Any:
     if kind.startswith("_"):
         lists = [value or [] for value in values]
         elements = [element for own in lists for element in own]
@@ -60,23 +76,25 @@ def _to_array(kind: str, values: list[Any]) -> Any:
             raise ValueError("the arrays have different numbers of dimensions")
         offsets = pa.array(itertools.accumulate(map(len, lists), initial=0), pa.int32())
         mask = pa.array([value is None for value in values], pa.bool_())
-        return pa.ListArray.from_arrays(offsets, _to_array(kind if is_nested else kind[1:], elements), mask=mask)
+        items = _to_array(kind if is_nested else kind[1:], elements, digits)
+        return pa.ListArray.from_arrays(offsets, items, mask=mask)
     if kind in ("json", "jsonb", "timetz", "uuid"):
         convert = json.dumps if kind.startswith("json") else str
         return pa.array([None if value is None else convert(value) for value in values], pa.string())
     if kind == "interval":
         parse = CONVERTERS_WITH_INTERVALS[kind]
         return pa.array([parse(value) if isinstance(value, str) else value for value in values], pa.duration("us"))
-    if kind == "numeric" and not all(value is None or value.is_finite() for value in values):
-        raise ValueError("a decimal must be finite")
-    return pa.array(values, _ARROW_TYPES.get(kind))
+    if kind == "numeric":
+        return _to_decimals(values, digits)
+    return pa.array(values, _ARROW_TYPES.get(kind, pa.string()))
 
 
 def to_table(description: Description, rows: list[tuple[Any, ...]]) -> Any:
     arrays = []
-    for at, (name, kind, *_) in enumerate(description):
+    for at, (name, kind, _, _, precision, scale, _) in enumerate(description):
+        digits = None if precision is None or scale is None else (precision, scale)
         try:
-            arrays.append(_to_array(kind, [row[at] for row in rows]))
+            arrays.append(_to_array(kind, [row[at] for row in rows], digits))
         except (TypeError, ValueError) as error:
             raise DataError(f'Arrow cannot hold a value of column "{name}"; cast it to text', "22000") from error
     return pa.Table.from_arrays(arrays, names=[column[0] for column in description])
@@ -99,22 +117,43 @@ def _quote(name: str) -> str:
     return '"' + name.replace('"', '""') + '"'
 
 
+def _without_row_labels(table: Any) -> Any:
+    """Removes the index of a pandas frame, unless it has a name."""
+    labels = (table.schema.pandas_metadata or {}).get("index_columns", [])
+    unnamed = [name for name in table.column_names if name in labels and re.fullmatch(r"__index_level_\d+__", name)]
+    return table.drop_columns(unnamed)
+
+
+def _exists(connection: Connection, name: str) -> bool:
+    return connection.execute("SELECT 1 WHERE to_regclass(?) IS NOT NULL", [name]).fetchone() is not None
+
+
+def _sql_name(connection: Connection, name: str) -> str:
+    """Quotes `table` or `schema.table`. The name of an existing table may itself contain a dot."""
+    parts = _QUALIFIED_NAME.fullmatch(name)
+    if not parts:
+        return _quote(name)
+    qualified = ".".join(part if part.startswith('"') else _quote(part) for part in parts.groups())
+    return _quote(name) if _exists(connection, _quote(name)) and not _exists(connection, qualified) else qualified
+
+
 def insert(connection: Connection, name: str, data: object) -> int:
-    table = pa.table(data)
+    table = _without_row_labels(pa.table(data))
     commits = connection.autocommit and not connection.in_transaction
     if not connection.in_transaction:
         connection.executescript("BEGIN")
     with connection if commits else contextlib.nullcontext():
+        target = _sql_name(connection, name)
         # IF NOT EXISTS would need the CREATE privilege for an existing table too.
-        if not connection.execute("SELECT 1 WHERE to_regclass(?) IS NOT NULL", [_quote(name)]).rowcount:
+        if not _exists(connection, target):
             columns = ", ".join(f"{_quote(field.name)} {_sql_type(field.type)}" for field in table.schema)
-            connection.execute(f"CREATE TABLE {_quote(name)} ({columns})")
-        return _insert_rows(connection, name, table)
+            connection.execute(f"CREATE TABLE {target} ({columns})")
+        return _insert_rows(connection, target, table)
 
 
-def _insert_rows(connection: Connection, name: str, table: Any) -> int:
+def _insert_rows(connection: Connection, target: str, table: Any) -> int:
     names, placeholders = ", ".join(map(_quote, table.column_names)), ", ".join("?" * table.num_columns)
-    sql, count = f"INSERT INTO {_quote(name)} ({names}) VALUES ({placeholders})", 0
+    sql, count = f"INSERT INTO {target} ({names}) VALUES ({placeholders})", 0
     for batch in table.to_batches(_BATCH_ROWS):
         rows = list(zip(*(column.to_pylist() for column in batch.columns), strict=True))
         count += connection.executemany(sql, rows).rowcount

@@ -91,7 +91,7 @@ class Connection:
         return self.cursor().executescript(sql)
 
     def insert_arrow(self, table: str, data: object, /) -> int:
-        """Inserts an Arrow table or a data frame, and creates the table if it is missing. Needs pyarrow."""
+        """Inserts an Arrow table or a data frame into `name` or `schema.name`, which it may create. Needs pyarrow."""
         from ._arrow import insert
 
         return insert(self, table, data)
@@ -276,6 +276,10 @@ class Row(tuple[Any, ...]):
     def __getitem__(self, key: Any) -> Any:
         if not isinstance(key, str):
             return super().__getitem__(key)
-        if key not in self._names:
-            raise IndexError(f'the result has no column "{key}"')
-        return super().__getitem__(self._names.index(key))
+        if key in self._names:
+            return super().__getitem__(self._names.index(key))
+        # As in sqlite3, the case does not matter. SQL has folded a name without quotes.
+        for name, value in zip(self._names, self, strict=True):
+            if name.lower() == key.lower():
+                return value
+        raise IndexError(f'the result has no column "{key}"')

@@ -13,7 +13,7 @@ from typing import Any
 from ._errors import ProgrammingError
 
 Parameters = Sequence[Any] | Mapping[str, Any]
-Description = tuple[tuple[str, str, None, None, None, None, None], ...]
+Description = tuple[tuple[str, str, None, None, int | None, int | None, None], ...]
 # A description, and for each column the conversion of a text, which gets to know whether that is JSON.
 Described = tuple[Description, tuple[Callable[[str, bool], object] | None, ...]]
 Converters = Mapping[str, Callable[[Any], object]]
@@ -162,14 +162,22 @@ def _decode(converter: Callable[[Any], object] | None, text: str, is_json: bool)
     return value if converter is None else _convert(converter, value)
 
 
+def _digits(kind: str, modifier: int) -> tuple[int | None, int | None]:
+    """Returns the declared precision and scale of a numeric column. The scale is a signed number of 11 bits."""
+    if kind.removeprefix("_") != "numeric" or modifier < 4:
+        return None, None
+    precision, scale = divmod(modifier - 4, 1 << 16)
+    return precision, ((scale & 0x7FF) ^ 0x400) - 0x400
+
+
 def describe(converters: Converters, columns: bytes) -> Described:
     """Reads the result of `cairn_columns`."""
     fields = json.loads(columns)
-    pairs = zip(fields["columns"], fields["types"], strict=True)
+    described = zip(fields["columns"], fields["types"], map(_digits, fields["types"], fields["modifiers"]), strict=True)
     decoders = (
         None
         if kind in ("text", "varchar", "bpchar", "name")
         else functools.partial(_decode, converters.get(kind.removeprefix("_")))
         for kind in fields["types"]
     )
-    return tuple((name, kind, None, None, None, None, None) for name, kind in pairs), tuple(decoders)
+    return tuple((name, kind, None, None, *digits, None) for name, kind, digits in described), tuple(decoders)
