@@ -99,7 +99,7 @@ test("CSV files are imported as spreadsheets save them", async (t) => {
     Buffer.from(plain.replace(/(?<!,)\n/g, "\r")),
     Buffer.from(german, "latin1"),
     Buffer.from(`\ufeff${german.replaceAll(";", "\t")}`, "utf16le"),
-    Buffer.from(`sep=;\n${german}`),
+    Buffer.from(`sep=;\n${german};;;\r\n`),
   ];
   for (const file of files) {
     await upload(file);

@@ -50,7 +50,7 @@ impl CsvUpload {
         let (layout, targets) = match_header(path, text, table)?;
         let options = CsvOptions::default();
         let mut evidence = vec![Evidence::default(); targets.len()];
-        let seen = sample(text, true, &layout, &options, &mut evidence);
+        let mut seen = sample(text, true, &layout, &options, &mut evidence);
         for (evidence, (_, category)) in evidence.iter_mut().zip(&targets) {
             if !matches!((evidence.kind(), *category), (Kind::Number, 'N') | (Kind::Date, 'D')) {
                 *evidence = Evidence::default();
@@ -58,7 +58,9 @@ impl CsvUpload {
         }
         let mut notices = Vec::new();
         let forms = forms(&evidence, &layout, &options, &mut notices).map_err(|error| error.hint(AMBIGUITY_HINT))?;
-        let notices = notices.into_iter().map(|notice| notice.message);
+        let has_empty_rows = targets.len() > 1 && std::mem::take(&mut seen.empty) > 0;
+        let skipped = has_empty_rows.then(|| format!("file \"{name}\" has rows without any value; they are skipped"));
+        let notices = notices.into_iter().map(|notice| notice.message).chain(skipped);
         let notices = assumptions(path, &charset, &layout, &seen, None).into_iter().chain(notices);
         Ok(Self {
             rows: read_rows(path, text, &layout, &targets, &forms)?,
@@ -112,7 +114,9 @@ fn read_rows(
         let taken = record.take(rest, true, &layout.dialect).map_err(|error| malformed(&error.fields().message))?;
         let taken = taken.ok_or_else(|| malformed("the row is incomplete"))?;
         (rest, line) = (&rest[taken.bytes..], line + taken.lines);
-        if std::mem::take(&mut is_header) || record.is_blank() && width > 1 {
+        // Spreadsheets also save the unused rows of a sheet, as delimiters alone.
+        let is_empty = record.is_blank() || (0..record.len()).all(|field| record.is_missing(field));
+        if std::mem::take(&mut is_header) || is_empty && width > 1 {
             continue;
         }
         if !record.has_width(width) {
