@@ -222,8 +222,16 @@ export class Connection {
   /** Calls `callback` for each NOTIFY of any session on this channel. Returns the function that stops that. */
   async listen(channel: string, callback: Listener, transaction?: Transaction): Promise<Unlisten> {
     const name = channelName(channel);
-    await (transaction ?? this).exec(`LISTEN ${quoteIdentifier(name)}`);
-    this.#listeners.set(name, (this.#listeners.get(name) ?? new Set()).add(callback));
+    // The callback is added first, so that a concurrent `unlisten` of another one leaves the channel open.
+    const listeners = this.#listeners.get(name) ?? new Set();
+    const wasListening = listeners.has(callback);
+    this.#listeners.set(name, listeners.add(callback));
+    try {
+      await (transaction ?? this).exec(`LISTEN ${quoteIdentifier(name)}`);
+    } catch (error) {
+      if (!wasListening) listeners.delete(callback);
+      throw error;
+    }
     this.#session.channels.add(name);
     return (other) => this.unlisten(channel, callback, other);
   }

@@ -94,6 +94,12 @@ await test("live changes and incremental results", async () => {
   await fails(db.live.changes("TABLE c", [], "a"), "23505");
 });
 
+await test("a listener that replaces another one keeps the channel", async () => {
+  const stop = await db.listen("swap", () => {});
+  await Promise.all([db.listen("swap", () => {}), stop()]);
+  assert.equal(await value(db, "SELECT 'swap' IN (SELECT pg_listening_channels())"), true);
+});
+
 await test("each built-in extension has a module, and other compiled ones are refused", async () => {
   const sql =
     "SELECT array_agg(replace(name, '-', '_') || '.js' ORDER BY name::text COLLATE \"C\") FROM pg_available_extensions WHERE name <> 'plpgsql'";
