@@ -67,14 +67,14 @@ export class Db extends Connection {
 
   /** Returns a copy of the database's files, for the option `loadDataDir`. */
   async dumpDataDir(compression: "auto" | "gzip" | "none" = "auto"): Promise<Blob> {
-    const archive = new Blob([await this.runExclusive(async () => (await this.#server).export("archive"))]);
+    const archive = new Blob([await this.#archive()]);
     if (compression === "none") return archive;
     return new Response(archive.stream().pipeThrough(new CompressionStream("gzip"))).blob();
   }
 
   /** Returns an independent copy in memory. */
   async clone(): Promise<Db> {
-    return Db.open({ ...this.#options, loadDataDir: await this.dumpDataDir("none") });
+    return Db.open({ ...this.#options, loadDataDir: await this.#archive() });
   }
 
   /** Waits for this session's calls, then ends all sessions that came from this object. */
@@ -84,5 +84,9 @@ export class Db extends Connection {
     } finally {
       await (await this.#server.catch(() => undefined))?.close();
     }
+  }
+
+  #archive(): Promise<Bytes> {
+    return this.runExclusive(async () => (await this.#server).export("archive"));
   }
 }

@@ -3,6 +3,7 @@
 import { checkOptions, SESSION_OPTIONS, type SessionOptions } from "./connection.js";
 import { Engine } from "./engine.js";
 import { failure, storageError } from "./error.js";
+import { bytesOf } from "./kinds.js";
 import { directoryStorage, isFile, isNode, readFile } from "./node.js";
 import type { Bytes, Server } from "./server.js";
 import { loadArchive, memoryStorage, refuseSqlite, type Storage } from "./storage.js";
@@ -14,7 +15,7 @@ export type Target = string | Uint8Array | ArrayBuffer | Blob;
 export interface Options extends SessionOptions {
   dataDir?: Target;
   /** A result of `dumpDataDir`, from which a new database starts. */
-  loadDataDir?: Blob;
+  loadDataDir?: Blob | Uint8Array;
   /** The module or its URL, if `cairn.wasm` is not beside this script. */
   wasmModule?: WebAssembly.Module | BufferSource | URL | string;
   /** The module's heap in bytes, from 32 MiB to 3 GiB. The default is 2 GiB. */
@@ -57,17 +58,22 @@ async function compile(source: Options["wasmModule"] = new URL("./cairn.wasm", i
   return modules.get(url)!;
 }
 
-async function unpack(blob: Blob): Promise<Bytes> {
-  const bytes = new Uint8Array(await blob.arrayBuffer());
+/** Bytes do not pass through a `Blob`, because that of jsdom cannot return them. */
+async function copyOf(source: Exclude<Target, string>): Promise<Bytes> {
+  return bytesOf(source)?.slice() ?? new Uint8Array(await (source as Blob).arrayBuffer());
+}
+
+async function unpack(source: Blob | Uint8Array): Promise<Bytes> {
+  const bytes = await copyOf(source);
   if (bytes[0] !== 0x1f || bytes[1] !== 0x8b) return bytes;
-  const unpacked = new Response(blob.stream().pipeThrough(new DecompressionStream("gzip"))).arrayBuffer();
+  const unpacked = new Response(new Blob([bytes]).stream().pipeThrough(new DecompressionStream("gzip"))).arrayBuffer();
   return new Uint8Array(
     await unpacked.catch(() => Promise.reject<ArrayBuffer>(failure("XX001", "loadDataDir is damaged"))),
   );
 }
 
 async function openSource(target: Target): Promise<Storage | Uint8Array> {
-  if (typeof target !== "string") return new Uint8Array(await new Blob([target as BlobPart]).arrayBuffer());
+  if (typeof target !== "string") return copyOf(target);
   if (target === "" || target === ":memory:" || target.startsWith("memory://")) return memoryStorage();
   const path = target.replace(/^file:\/\//, "");
   if (isNode && !path.includes("://")) return isFile(path) ? readFile(path) : directoryStorage(path);
