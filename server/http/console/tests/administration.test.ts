@@ -208,7 +208,7 @@ test("roles, settings, backups, events and load are listed", async (t) => {
   await visit(page, "Settings");
   await shows(page, "archive_mode");
   const names = await page.getByRole("table", { name: "Settings" }).locator("strong").allTextContents();
-  const positions = ["application_name", "cairn.replication_origin", "archive_mode"].map((name) => names.indexOf(name));
+  const positions = ["application_name", "cairn.executor", "archive_mode"].map((name) => names.indexOf(name));
   assert.deepEqual(
     positions.toSorted((a, b) => a - b),
     positions,
