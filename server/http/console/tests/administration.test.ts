@@ -213,7 +213,8 @@ test("roles, settings, backups, events and load are listed", async (t) => {
     positions.toSorted((a, b) => a - b),
     positions,
   );
-  await shows(rowOf(page, "Settings", "search_path").first(), "public");
+  await page.getByLabel("Filter settings").fill("search_path");
+  await shows(rowOf(page, "Settings", "search_path"), "public");
   await page.getByLabel("Filter settings").fill("statement_timeout");
   await click(rowOf(page, "Settings", "statement_timeout"), "Change…");
   await click(page, "Run");
