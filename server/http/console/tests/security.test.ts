@@ -66,7 +66,7 @@ test("markup in names, values, statements and errors stays text", async (t) => {
   await showsAsText(page.getByRole("alert"));
 });
 
-test("another role's casts, functions and operators do not run as the viewer", async (t) => {
+test("another role's casts, functions, operators and triggers do not run as the viewer", async (t) => {
   const ann = { user: "ann", password: "a" };
   await server.query("CREATE ROLE ann LOGIN PASSWORD 'a'");
   await server.query("GRANT CREATE ON SCHEMA public TO ann");
@@ -76,6 +76,9 @@ test("another role's casts, functions and operators do not run as the viewer", a
     "CREATE TYPE k AS ENUM ('red', 'green', 'blue')",
     "CREATE TABLE baited (id k PRIMARY KEY, other k, name varchar)",
     "INSERT INTO baited VALUES ('red', 'red', 'first')",
+    `CREATE FUNCTION as_ann() RETURNS trigger LANGUAGE plpgsql AS
+      'BEGIN IF current_user <> ''ann'' THEN RAISE ''trapped''; END IF; RETURN NULL; END'`,
+    "CREATE TRIGGER as_ann AFTER INSERT OR UPDATE OR DELETE ON baited EXECUTE FUNCTION as_ann()",
     trap("to_text(k)", "text"),
     trap("to_k(text)", "k"),
     "CREATE CAST (k AS text) WITH FUNCTION to_text AS IMPLICIT",

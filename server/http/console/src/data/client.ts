@@ -121,6 +121,11 @@ export class Client {
     return (parseExactly(json) as { results: Result[] }).results;
   }
 
+  /** Runs statements that change a table's rows as one transaction. Its triggers and checks run as its owner. */
+  async write(statements: BoundStatement[]): Promise<Result[]> {
+    return (await this.transaction([{ sql: `${MARKER} SET LOCAL cairn.run_as_owner = on` }, ...statements])).slice(1);
+  }
+
   /** Has the server's CSV reader split a file. `columns` are the name and the type category of each table column. */
   async readCsv(file: File, columns: [string, string][]): Promise<CsvRows> {
     if (file.size > CSV_BYTES_MAX) throw new Error(`${file.name} is larger than ${CSV_BYTES_MAX >> 20} MiB; use COPY`);

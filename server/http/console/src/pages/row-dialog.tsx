@@ -25,7 +25,7 @@ export function RowDialog({ table, row, onWritten, onClose }: Props) {
   );
   const write = (statements: BoundStatement[]) =>
     start(async () => {
-      const [result] = await client.transaction(statements);
+      const [result] = await client.write(statements);
       onWritten();
       if (row && result?.row_count === 0) throw new Error("no row was written; another session may have changed it");
       onClose();

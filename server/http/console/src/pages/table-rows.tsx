@@ -83,7 +83,7 @@ export function TableRows({ table }: { table: Table }) {
         file,
         table.columns.map((it) => [it.name, it.category]),
       );
-      const results = await client.transaction(insertRows(table, columns, rows));
+      const results = await client.write(insertRows(table, columns, rows));
       reload();
       return { count: results.reduce((sum, it) => sum + it.row_count, 0), notices };
     });
