@@ -381,6 +381,21 @@ fn dumps_and_restores() {
     assert_seen(&mut admin, ALL);
 }
 
+/// The console's own tests drive its pages. This one runs its expression for a cell over every probed column.
+#[test]
+fn the_console_shows_rows() {
+    let source = tidy::read(&tidy::root().join("server/http/console/src/data/table.ts"));
+    let (_, function) = source.split_once("function textOf").unwrap();
+    let cell = function.split_once("return `").unwrap().1.split_once('`').unwrap().0;
+    let server = Server::start(&[]);
+    let mut admin = server.connect();
+    plant(&mut admin);
+    as_ann(&mut admin, "insert into own.t values (1); delete from own.seen");
+    let cells = ["n", "filled", "single", "several", "mood", "computed"].map(|name| cell.replace("${column}", name));
+    assert_eq!(admin.ok(&format!("select {} from own.t", cells.join(", "))).text(), "1,t,1,{1},sad,t");
+    assert_seen(&mut admin, "");
+}
+
 #[test]
 fn maintenance() {
     let server = Server::start(&[]);
