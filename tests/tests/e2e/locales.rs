@@ -111,3 +111,18 @@ fn indexes_checks_and_shards_follow_the_databases_ctype() {
         assert_eq!(client.ok(&format!("select count(distinct upper(v)) from {table}")).value(), "3");
     }
 }
+
+#[test]
+fn a_trigram_index_finds_the_capitals_of_variant_letters() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    client.ok("create extension pg_trgm; create table w as select 'zzz' || g s from generate_series(1, 3000) g");
+    client.ok("insert into w values ('ABIDESS'), ('abidess'), ('abıdeſſ'), ('ΣΟΦΟΣΟΦΟΣ'), ('σοφοσοφος')");
+    let patterns = ["abıde", "abideſſ", "ABIDESS", "σοφοςοφος", "ΣΟΦΟΣΟΦΟΣ", "σοφοσοφος"];
+    let count =
+        |client: &mut Client, pattern: &str| client.ok(&format!("select from w where s ~* '{pattern}'")).rows.len();
+    let scanned = patterns.map(|pattern| count(&mut client, pattern));
+    assert_eq!(scanned, [2, 1, 2, 1, 1, 2]);
+    client.ok("create index on w using gin (s gin_trgm_ops); analyze w");
+    assert_eq!(patterns.map(|pattern| count(&mut client, pattern)), scanned);
+}

@@ -4,18 +4,11 @@
 //! own requirements. An expression with rare syntax, such as lookaround or back-references, requires nothing.
 
 use cairn_sql_types::Datum;
-use cairn_sql_types::inverted::{Class, Strategy, Token, TokenTree};
+use cairn_sql_types::inverted::{Class, Strategy, TokenTree};
 use cairn_sql_types::kernel::EvalContext;
 
 const DEPTH_MAX: usize = 32;
 const PATTERN_BYTES_MAX: usize = 4096;
-
-/// The number of spellings above which a trigram is not worth searching.
-const SPELLINGS_MAX: usize = 4;
-
-/// Lower-case letters that match another lower-case letter if case is ignored, such as the long s.
-const VARIANTS: &str = "\u{b5}\u{17f}\u{345}\u{3d0}\u{3d1}\u{3d5}\u{3d6}\u{3f0}\u{3f1}\u{3f5}\u{1c80}\u{1c81}\u{1c82}\
-    \u{1c83}\u{1c84}\u{1c85}\u{1c86}\u{1c87}\u{1c88}\u{1e9b}\u{1fbe}";
 
 /// Returns the requirement of a valid pattern, or `None` if every text is a candidate.
 pub(super) fn required_trigrams(pattern: &str, ignores_case: bool, context: &EvalContext<'_>) -> Option<TokenTree> {
@@ -41,7 +34,7 @@ enum Atom {
 /// Its methods return `None` for syntax that they do not analyze.
 struct Parser<'a> {
     rest: &'a str,
-    /// Whether matching applies Unicode case folding.
+    /// Whether matching ignores the case of letters outside ASCII.
     folds: bool,
     context: &'a EvalContext<'a>,
 }
@@ -83,8 +76,7 @@ impl Parser<'_> {
         }
         like.push('%');
         let query = Class::Trigram.query(Strategy::Like, &Datum::text(like), self.context).ok()?;
-        let tree = |token| if self.folds { spellings(token) } else { Some(TokenTree::Token(token)) };
-        required.extend(query.tokens.into_iter().filter_map(tree));
+        required.extend(query.tokens.into_iter().map(TokenTree::Token));
         Some(required)
     }
 
@@ -105,7 +97,8 @@ impl Parser<'_> {
                 c if "dDsSwWmMyYAZnrt".contains(c) => other,
                 c => (c.is_ascii() && !c.is_ascii_alphanumeric()).then_some(Atom::Literal(c)),
             },
-            c if self.folds && (VARIANTS.contains(c) || c.to_uppercase().len() > 1) => other,
+            // Such a letter, like the dotless i, matches a capital whose trigrams have another letter.
+            c if self.folds && c.to_uppercase().flat_map(char::to_lowercase).ne(c.to_lowercase()) => other,
             c => Some(Atom::Literal(c)),
         }
     }
@@ -140,19 +133,4 @@ impl Parser<'_> {
         self.eat("?");
         Some(Some(least))
     }
-}
-
-/// Requires one of the trigrams that equal this one if case is ignored. A token packs three code points of 21 bits.
-fn spellings(token: Token) -> Option<TokenTree> {
-    let mut spelled = vec![0u64];
-    for shift in [42, 21, 0] {
-        let letter = char::from_u32((token.0 >> shift) as u32 & 0x1f_ffff)?;
-        let candidates = if letter.is_ascii() && letter != 's' { "" } else { VARIANTS };
-        let variants = candidates.chars().filter(|variant| variant.to_uppercase().eq(letter.to_uppercase()));
-        let extended = |c: char| spelled.iter().map(move |start| (start << 21) | u64::from(c));
-        let longer: Vec<u64> = variants.chain([letter]).flat_map(extended).collect();
-        spelled = longer;
-    }
-    let trees: Vec<TokenTree> = spelled.into_iter().map(Token).map(TokenTree::Token).collect();
-    (trees.len() <= SPELLINGS_MAX).then_some(TokenTree::AtLeast(1, trees))
 }
