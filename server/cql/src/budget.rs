@@ -22,9 +22,12 @@ const TIME_SLICE: Duration = Duration::from_millis(1);
 const SETTINGS: &str = "SELECT pg_catalog.pg_size_bytes(pg_catalog.current_setting('cairn.role_memory_limit')), \
     (extract(epoch FROM pg_catalog.current_setting('statement_timeout')::pg_catalog.interval) * 1000)::pg_catalog.int8";
 
-/// What the connections of each role share: its memory and its worker threads.
+/// What the connections of a role share: its memory and its worker threads.
+type Shared = (Arc<RoleMemory>, Arc<Semaphore>);
+
+/// The resources of each role.
 #[derive(Default)]
-pub(crate) struct RoleUsage(RefCell<HashMap<String, (Arc<RoleMemory>, Arc<Semaphore>)>>);
+pub(crate) struct RoleUsage(RefCell<HashMap<String, Shared>>);
 
 /// The limits of a connection, as of its login.
 pub(crate) struct Quota {

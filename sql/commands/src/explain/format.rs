@@ -297,7 +297,9 @@ mod tests {
             children: vec![PlanNode::new(NodeKind::Scan(scan)), PlanNode::new("Hash"), subplan],
             ..PlanNode::new(NodeKind::Join(JoinMethod::Hash, Some("Left")))
         };
-        Report { tree: PlanTree::new(root, "short"), details: Vec::new(), costs, times: None }.format(format).concat()
+        let (tree, details) = (PlanTree::new(root, "short"), Vec::new());
+        let report = Report { tree, details, costs, timing: true, summary: None, planning: 0.0, execution: None };
+        report.format(format).concat()
     }
 
     #[test]
