@@ -11,7 +11,8 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use cairn_sql_binder::utility::IsolationLevel;
+use cairn_sql_binder::tree::Statement;
+use cairn_sql_binder::utility::{IsolationLevel, Utility};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_types::SqlError;
@@ -72,13 +73,29 @@ pub(crate) async fn begin_statement(
     if !is_serializable || state.is_one_query() || pool::is_always_read_only(state, &backend.state) {
         return Ok(());
     }
+    let utility = match prepared.statement() {
+        Some(Statement::Utility(utility)) => Some(&**utility),
+        _ => None,
+    };
+    if matches!(utility, Some(Utility::Explain { analyze: false, .. })) {
+        backend.remote_state.get_mut().only_reads = true;
+        return Ok(());
+    }
     let (catalog, state) = (backend.catalog(), backend.remote_state.get_mut());
     let (own, is_local) = (&mut state.query_snapshot, uses_catalog_shard(&catalog, prepared));
     own.uses_catalog_shard |= is_local;
-    if prepared.query().is_none() || changes_or_locks(prepared) {
+    let is_query = match utility {
+        Some(Utility::Copy(copy)) => !copy.from,
+        Some(Utility::Declare { .. }) => true,
+        Some(Utility::Explain { statement, .. }) => matches!(**statement, Statement::Query(_)),
+        _ => prepared.query().is_some(),
+    };
+    if !is_query || changes_or_locks(prepared) {
         own.begin_write();
         return Ok(());
     }
+    // A plain query says this when it is routed.
+    state.only_reads |= utility.is_some();
     let mut rewrites = prepared.tables().iter().filter_map(|used| Some(catalog.table(used.table)?.rewritten_at));
     own.time.take_if(|time| rewrites.any(|at| at != Timestamp::MAX && time.at < at));
     state.serializable_query = Some(SerializableQuery { uses_catalog_shard: is_local });

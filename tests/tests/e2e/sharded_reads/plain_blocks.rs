@@ -12,10 +12,29 @@ fn check_sums(mut reader: Client) {
         reader.ok("begin; select 1");
         let total = if round % 3 == 0 { "select * from total()" } else { TOTAL };
         assert_eq!(reader.ok(total).text(), BALANCED);
-        let accounts = reader.ok("select -sum(balance) from account").text();
+        reader.ok(["explain table account", "explain analyze table account", "select"][round as usize % 3]);
+        let accounts = match round % 4 {
+            0 => (-sum_of_lines(&reader.ok("copy account (balance) to stdout").copied)).to_string(),
+            1 => reader.ok("declare c cursor for select -sum(balance) from account; fetch c").text(),
+            _ => reader.ok("select -sum(balance) from account").text(),
+        };
         assert_eq!(reader.ok("select balance from vault").text(), accounts);
-        reader.ok(if round % 2 == 0 { "commit" } else { "rollback" });
+        reader.ok(if round % 5 < 3 { "commit" } else { "rollback" });
+
+        reader.ok("begin");
+        match round % 2 {
+            0 => assert_eq!(reader.ok(&format!("declare c cursor for {TOTAL}; fetch c")).text(), BALANCED),
+            _ => {
+                let all = "copy (select balance from account union all select balance from vault) to stdout";
+                assert_eq!(sum_of_lines(&reader.ok(all).copied), 0);
+            }
+        }
+        reader.ok("commit");
     }
+}
+
+fn sum_of_lines(text: &str) -> i64 {
+    text.lines().map(|line| line.parse::<i64>().expect("a number")).sum()
 }
 
 /// Reads one row at a time. The block may fail when it reaches another shard, but not give a wrong total.
@@ -80,11 +99,14 @@ fn a_block_that_reaches_another_shard_validates_its_earlier_reads() {
     create_bank(&mut other, "hot");
     let transfer = "update account set balance = balance + 1 where id = 1; update vault set balance = balance - 1";
     for first in ["select balance from account where id = 1", "select balance from vault"] {
-        block.ok(&format!("begin; {first}"));
-        other.ok(transfer);
-        assert_eq!(block.err(TOTAL), "40001", "{first}");
-        block.ok("rollback");
+        for second in [TOTAL, "copy account to stdout", "declare c cursor for table account"] {
+            block.ok(&format!("begin; {first}"));
+            other.ok(transfer);
+            assert_eq!(block.err(second), "40001", "{first}; {second}");
+            block.ok("rollback");
+        }
     }
+    other.ok("update account set balance = 2 where id = 1; update vault set balance = -2");
 
     // An unrelated commit does not matter, and the block then keeps its snapshot.
     block.ok("begin; select balance from account where id = 2");
