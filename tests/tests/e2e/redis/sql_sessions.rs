@@ -178,6 +178,9 @@ fn the_policies_of_keys_protect_their_members() {
         assert_eq!(ann.ok("select distinct convert_from(origin, 'UTF8') from redis.nodes").text(), "r:big");
         ann.ok("delete from redis.nodes; update redis.nodes set items = ''; delete from redis.edits;
             delete from redis.stream_group; delete from redis.hash where key <> 'a:h'");
+        for table in ["nodes", "garbage", "edits", "stream_pending"] {
+            assert_eq!(ann.err(&format!("truncate redis.{table}")), "42501", "{table}");
+        }
         assert_eq!(ann.err("insert into redis.garbage select origin, collection from redis.nodes limit 1"), "42501");
         assert_eq!(ann.err("insert into redis.edits values ('b:h', 'x', 'x', 'x', null, 1)"), "42501");
         assert_eq!(redis.run("hgetall b:h; hstrlen b:big field599; hstrlen r:big field0"), "[f v g w]; 50; 50");

@@ -25,6 +25,7 @@ use crate::bind::ddl::object_address::find_role;
 use crate::bind::ddl::routine::column_type;
 use crate::bind::namespace::{creation_schema, find_schema};
 use crate::bind::routine::find_routines;
+use crate::bind::row_security::check_truncate_of_members;
 use cairn_sql_parser::ast::collation::{AlterCollation, CollationStatement};
 use cairn_sql_parser::ast::ddl::AlterIndex;
 use cairn_sql_parser::ast::ddl::{
@@ -313,6 +314,7 @@ fn authorize_truncate(binder: &Binder<'_>, names: &[ObjectName], restart_identit
     while let Some(table) = tables.get(next).cloned() {
         next += 1;
         check_access(binder, &Relation::Table(table.clone()), Privileges::TRUNCATE)?;
+        check_truncate_of_members(binder, &table, &tables)?;
         let inheriting = cairn_sql_catalog::inheritance::descendants(binder.catalog, table.oid);
         let children = inheriting.into_iter().chain([&table]).flat_map(|own| &own.referenced_by).filter(|_| cascade);
         for child in children.filter_map(|(child, _)| binder.catalog.table(*child)) {

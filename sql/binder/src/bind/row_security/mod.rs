@@ -61,6 +61,22 @@ pub(super) fn has_row_security(binder: &Binder<'_>, table: &Table) -> Result<boo
     Ok(active_row_security(binder, table)?.is_some() || active_key_link(binder, table)?.is_some())
 }
 
+/// Refuses to empty a table of Redis members without their keys, if policies hide some of those keys.
+pub(super) fn check_truncate_of_members(
+    binder: &Binder<'_>,
+    table: &Table,
+    all: &[Arc<Table>],
+) -> Result<(), SqlError> {
+    match keys_of(binder.catalog, table).filter(|(keys, _)| all.iter().all(|own| own.oid != keys.oid)) {
+        Some((keys, _)) if active_row_security(binder, keys)?.is_some() => {
+            Err(insufficient_privilege(format!("permission denied for table {}", table.name))
+                .detail("The policies of the table keys protect its rows.")
+                .hint("Use DELETE."))
+        }
+        _ => Ok(()),
+    }
+}
+
 fn active_key_link(binder: &Binder<'_>, table: &Table) -> Result<Option<KeyLink>, SqlError> {
     let Some((keys, link)) = keys_of(binder.catalog, table) else { return Ok(None) };
     Ok(active_row_security(binder, keys)?.map(|_| link))
