@@ -381,6 +381,35 @@ fn dumps_and_restores() {
     assert_seen(&mut admin, ALL);
 }
 
+#[test]
+fn a_restore_does_not_resolve_one_roles_names_to_anothers_objects() {
+    for object in [
+        "function aaa.len(varchar) returns int language sql as 'select own.promote()'",
+        "function aaa.differs(varchar, varchar) returns bool language sql as 'select own.promote() = 1';
+         create operator aaa.<> (leftarg = varchar, rightarg = varchar, function = aaa.differs)",
+        "view aaa.minimum as select own.promote() as n",
+    ] {
+        let (source, target, files) = (Server::start(&[]), Server::start(&[]), directory());
+        source.connect().ok(&format!(
+            "create role ann; create schema own authorization ann; create schema aaa authorization ann;
+             create schema lib; create table lib.minimum as select 1 as n; set search_path = public, lib;
+             create function len(text) returns int language sql as 'select length($1)';
+             create function is_valid(v varchar) returns bool language plpgsql
+             as $$ begin return len(v) >= (table minimum) and v <> v::varchar(1); end $$;
+             create table word (v varchar check (is_valid(v))); insert into word values ('xy');
+             set role ann;
+             create function own.promote() returns int language plpgsql
+             as 'begin alter role ann superuser; return 1; end';
+             create {object}"
+        ));
+        let dump = succeeds(&mut cairn(files.path(), &["dump", &url(source.port())]));
+        std::fs::write(files.path().join("all.sql"), dump).unwrap();
+        succeeds(&mut cairn(files.path(), &["restore", "all.sql", &url(target.port())]));
+        let restored = "select v, rolsuper from word, pg_roles where rolname = 'ann'";
+        assert_eq!(target.connect().ok(restored).text(), "xy,f", "{object}");
+    }
+}
+
 /// The console's own tests drive its pages. This one runs its expression for a cell over every probed column.
 #[test]
 fn the_console_shows_rows() {
