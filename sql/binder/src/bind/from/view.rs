@@ -92,7 +92,10 @@ pub(super) fn bind_view_dependency(
 
 /// Records that a statement reads a view, or writes through it.
 pub(crate) fn record_expansion(binder: &mut Binder<'_>, view: &View) {
-    if binder.first_view.is_none() && view.oid >= cairn_sql_catalog::schema::Oid::FIRST_USER {
+    // These views stand in for system catalogs, which pg_dump reads under the restriction.
+    let schema = binder.catalog.schema_by_oid(view.schema);
+    let is_internal = schema.is_some_and(|schema| &*schema.name == cairn_sql_catalog::subscriptions::SUBSCRIBER_SCHEMA);
+    if binder.first_view.is_none() && view.oid >= cairn_sql_catalog::schema::Oid::FIRST_USER && !is_internal {
         binder.first_view = Some(view.name.clone());
     }
 }
