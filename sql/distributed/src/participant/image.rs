@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use cairn_sql_binder::utility::IsolationLevel;
 use cairn_sql_exec::core::Core;
 use cairn_sql_exec::transaction::state::{Savepoint, TransactionState};
 use cairn_txn::Timestamp;
@@ -34,6 +35,7 @@ pub(crate) struct ParticipantImage {
     steps: Vec<Step>,
     newest: u64,
     has_work: bool,
+    /// In a SERIALIZABLE block: it reads at the time of the block's queries.
     holds_snapshot: bool,
 }
 
@@ -46,6 +48,10 @@ fn savepoints_of(state: &TransactionState) -> &[Savepoint] {
     }
 }
 
+fn is_serializable_block(state: &TransactionState) -> bool {
+    matches!(state, TransactionState::Block(active) if active.isolation == IsolationLevel::Serializable)
+}
+
 /// Takes the distributed state out of a backend, which must still have its transaction.
 pub(crate) fn take_image(
     core: &Rc<Core>,
@@ -53,7 +59,9 @@ pub(crate) fn take_image(
     state: &mut DistributedState,
 ) -> (DistributedImage, Vec<(ParticipantImage, RemoteSession)>) {
     let open = savepoints_of(transaction);
+    let query_time = state.query_snapshot.at().filter(|_| is_serializable_block(transaction));
     let detach = |participant: Participant| {
+        let is_at_query_time = query_time == Some(participant.read_at);
         let Participant { replica_set, mut remote, settings, savepoints, newest, has_work, holds_snapshot, .. } =
             participant;
         let image = ParticipantImage {
@@ -64,7 +72,7 @@ pub(crate) fn take_image(
             steps: remote.take_steps(),
             newest: newest.0,
             has_work,
-            holds_snapshot,
+            holds_snapshot: holds_snapshot || is_at_query_time,
         };
         (image, remote)
     };
@@ -95,7 +103,10 @@ pub(crate) fn restore_image(
             SentSettings { standard: image.standard_settings.into(), variable: image.variable_settings, client: None };
         participant.savepoints = image.savepoints.restore(savepoints_of(transaction));
         (participant.newest, participant.has_work) = (Timestamp(image.newest), image.has_work);
-        participant.holds_snapshot = image.holds_snapshot;
+        match is_serializable_block(transaction) {
+            true => state.query_snapshot.adopt(&mut participant, image.holds_snapshot),
+            false => participant.holds_snapshot = image.holds_snapshot,
+        }
         state.participants.push(participant);
     }
     (state.lost_participant, state.began_writable) = (image.lost_participant, image.began_writable);

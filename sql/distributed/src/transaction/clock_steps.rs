@@ -20,7 +20,8 @@ use crate::participant::connection::RemoteSession;
 use crate::participant::setup::Step;
 use crate::state::RemoteStateExt;
 
-/// A request about time. The numbers are timestamps, unless stated otherwise.
+/// A request about time. The numbers are timestamps, unless stated otherwise. A hand-over encodes a variant by its
+/// position, so new ones come last.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) enum ClockStep {
     /// Carries the sender's clock.
@@ -33,11 +34,6 @@ pub(crate) enum ClockStep {
     RaiseCeiling(u64),
     /// Fixes the block's snapshot: see [`Parts::read_at`]. Under READ COMMITTED it lasts until `Release`.
     ReadAt {
-        at: u64,
-        began: u64,
-    },
-    /// Like `ReadAt`, after validating the block's reads: see [`Parts::advance_to`].
-    AdvanceTo {
         at: u64,
         began: u64,
     },
@@ -61,6 +57,11 @@ pub(crate) enum ClockStep {
     AwaitRecord(u64),
     /// Sets the limits of the shard's history.
     RetainHistory(ShardLimits),
+    /// Like `ReadAt`, after validating the block's reads: see [`Parts::advance_to`].
+    AdvanceTo {
+        at: u64,
+        began: u64,
+    },
 }
 
 impl ClockStep {

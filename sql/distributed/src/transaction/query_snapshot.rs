@@ -30,6 +30,8 @@ use crate::transaction::snapshot_time::{SnapshotTime, is_one_process, leads_cata
 #[derive(Default)]
 pub(crate) struct QuerySnapshot {
     time: Option<SnapshotTime>,
+    /// Whether another coordinator has chosen the time. Its participants keep it, but no further shard can join at it.
+    is_adopted: bool,
     /// The coordinator's own snapshot when `time` was chosen. A wait for an advisory lock can advance it.
     local: Timestamp,
     /// Whether a statement has used an undistributed table.
@@ -47,7 +49,20 @@ pub(crate) struct SerializableQuery {
 impl QuerySnapshot {
     /// Records that the transaction is about to change or lock rows.
     pub(crate) fn begin_write(&mut self) {
-        (self.time, self.has_written) = (None, true);
+        (self.time, self.is_adopted, self.has_written) = (None, false, true);
+    }
+
+    /// Returns the `read_at` of the participants that read at the time, if there is one.
+    pub(crate) fn at(&self) -> Option<Timestamp> {
+        self.time.as_ref().map(|time| time.at).or(self.is_adopted.then_some(Timestamp::MAX))
+    }
+
+    /// Takes over a participant from another coordinator.
+    pub(crate) fn adopt(&mut self, participant: &mut Participant, is_at_time: bool) {
+        self.has_written |= participant.has_work;
+        if is_at_time {
+            (self.is_adopted, participant.read_at) = (true, Timestamp::MAX);
+        }
     }
 
     /// Makes a new participant read at the time, if that covers its shard.
@@ -121,10 +136,13 @@ pub(crate) fn is_needed(backend: &Backend, shards: &[Arc<str>]) -> bool {
         true => 0,
         false => enlisted.clone().filter(|part| !shards.contains(&part.replica_set)).count(),
     };
-    let is_covered = |time: &SnapshotTime| shards.iter().all(|shard| time.began_on(shard).is_some());
+    let is_covered = |shard: &Arc<str>| match &own.time {
+        Some(time) => time.began_on(shard).is_some(),
+        None => enlisted.clone().any(|part| part.replica_set == *shard),
+    };
     let counts_catalog_shard = query.uses_catalog_shard || own.uses_catalog_shard && !own.has_written;
     shards.len() + earlier + usize::from(counts_catalog_shard) > 1
-        && !(own.time.as_ref().is_some_and(is_covered) && reads_at_one_time(backend, enlisted.clone()))
+        && !(shards.iter().all(is_covered) && reads_at_one_time(backend, enlisted.clone()))
         // During a rolling upgrade, only the commit validates the reads.
         && enlisted.all(|part| part.remote.can_advance())
 }
@@ -132,9 +150,14 @@ pub(crate) fn is_needed(backend: &Backend, shards: &[Arc<str>]) -> bool {
 /// Returns whether the coordinator and these participants all read at the transaction's time.
 fn reads_at_one_time<'a>(backend: &Backend, mut parts: impl Iterator<Item = &'a Participant>) -> bool {
     let own = &backend.remote_state.get().query_snapshot;
-    let is_local_unchanged = !leads_catalog_shard(&backend.core)
-        || backend.state.active_ref().is_some_and(|active| active.txn.snapshot() == own.local);
-    own.time.as_ref().is_some_and(|time| is_local_unchanged && parts.all(|part| part.read_at == time.at))
+    let is_local_at_time = match own.is_adopted {
+        true => !own.uses_catalog_shard,
+        false => {
+            !leads_catalog_shard(&backend.core)
+                || backend.state.active_ref().is_some_and(|active| active.txn.snapshot() == own.local)
+        }
+    };
+    own.at().is_some_and(|at| is_local_at_time && parts.all(|part| part.read_at == at))
 }
 
 /// Returns whether the transaction has only read, and all at one time. It then commits without validation.
@@ -147,7 +170,7 @@ pub(crate) fn is_read_only_at_one_time(backend: &Backend, parts: &[Participant])
 /// Chooses a new time. Fails with 40001 if an earlier read is no longer valid at it.
 async fn advance(backend: &mut Backend, shards: &[Arc<str>], deadline: Option<Instant>) -> Result<(), SqlError> {
     let (core, state) = (backend.core.clone(), backend.remote_state.get_mut());
-    state.query_snapshot.time = None;
+    (state.query_snapshot.time, state.query_snapshot.is_adopted) = (None, false);
     let enlisted = state.participants.iter().filter(|part| part.is_enlisted);
     let enlisted = Vec::from_iter(enlisted.map(|part| part.replica_set.clone()));
     let mut wanted = [shards, &enlisted].concat();

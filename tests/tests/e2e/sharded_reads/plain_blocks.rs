@@ -21,6 +21,11 @@ fn check_sums(mut reader: Client) {
         assert_eq!(reader.ok("select balance from vault").text(), accounts);
         reader.ok(if round % 5 < 3 { "commit" } else { "rollback" });
 
+        // EXPLAIN moves the session to the catalog leader.
+        let sum = reader.ok("begin; select sum(balance) from account").text();
+        assert_eq!(reader.ok("explain table account; select sum(balance) from account").text(), sum);
+        reader.ok("commit");
+
         reader.ok("begin");
         match round % 2 {
             0 => assert_eq!(reader.ok(&format!("declare c cursor for {TOTAL}; fetch c")).text(), BALANCED),
