@@ -13,7 +13,7 @@ const SCHEMAS_PER_RUN: u64 = 6;
 
 /// `@` stands for the schema. Each table has the columns `a`, `b`, `v` and `note`, and one of these generated ones.
 const GENERATED: &[&str] = &[
-    "g int",
+    "g int generated always as (-a) stored",
     "g int generated always as (a % 3) stored",
     "g int generated always as (a * 100 + b) stored",
     "g int generated always as identity",

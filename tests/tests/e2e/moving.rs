@@ -254,6 +254,18 @@ fn a_key_with_a_generated_column_needs_a_full_identity() {
 }
 
 #[test]
+fn rows_may_pass_through_duplicates_of_a_deferrable_key() {
+    let (postgres, server) = (Postgres::start(), Server::start(&[]));
+    let mut source = postgres.connect();
+    source.ok("create table a (id int primary key deferrable, v int); alter table a replica identity full;
+        create table b (id int primary key, v int unique deferrable);
+        insert into a select n, n from generate_series(1, 3) n; insert into b table a");
+    succeeds(&mut mover(&postgres, "postgres", &server, &[]));
+    source.ok("update a set id = id + 1; update b set v = v + 1");
+    until(&mut server.connect(), "table a union all table b order by 1, 2", "1,2;2,1;2,3;3,2;3,4;4,3");
+}
+
+#[test]
 fn a_partial_key_stops_a_subscription() {
     let (postgres, server) = (Postgres::start(), Server::start(&[]));
     let (mut source, mut target) = (postgres.connect(), server.connect());

@@ -56,11 +56,15 @@ pub(crate) struct Table {
     key: Vec<usize>,
     /// Whether the key is the whole row. Only then are several matching rows interchangeable.
     is_key_full: bool,
+    /// Whether a unique constraint is deferrable. A transaction's changes may then violate it until their end, so a
+    /// primary key of this kind does not identify a row.
+    pub(crate) has_deferrable_key: bool,
 }
 
 const COLUMNS: &str = "SELECT a.attname, format_type(a.atttypid, -1), a.attidentity, a.attgenerated,
-        bool_or(i.indisprimary), bool_or(i.indisunique OR t.typcategory IN ('N', 'S', 'D') AND i.indkey[0] = a.attnum),
-        bool_or(a.atttypid >= 16384)
+        bool_or(i.indisprimary AND i.indimmediate),
+        bool_or(i.indisunique OR t.typcategory IN ('N', 'S', 'D') AND i.indkey[0] = a.attnum),
+        bool_or(a.atttypid >= 16384), bool_or(NOT i.indimmediate)
     FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid
     LEFT JOIN pg_index i ON i.indrelid = a.attrelid AND a.attnum = ANY ((i.indkey::int2[])[0:i.indnkeyatts - 1])
     WHERE a.attrelid = $1::text::regclass AND a.attnum > 0 AND NOT a.attisdropped GROUP BY 1, 2, 3, 4";
@@ -82,9 +86,11 @@ impl Table {
             return Ok(None);
         }
         let (mut others, mut generated_names, mut key_length) = (Vec::<Column>::new(), Vec::new(), 0);
-        for [column, type_name, identity, generated, primary, indexed, user_type] in
+        let mut has_deferrable_key = false;
+        for [column, type_name, identity, generated, primary, indexed, user_type, deferrable] in
             sql::rows(local, COLUMNS, &[&name])?
         {
+            has_deferrable_key |= deferrable == "t";
             key_length += usize::from(primary == "t");
             generated_names.extend((!generated.is_empty()).then(|| column.clone()));
             others.extend(generated.is_empty().then(|| Column {
@@ -112,7 +118,7 @@ impl Table {
         columns.extend(others);
         let is_key_full = remote.identity == b'f' && !is_key_unique;
         let target = if kind == "p" { name.clone() } else { format!("ONLY {name}") };
-        Ok(Some(Self { name, target, is_ready, columns, published, generated, key, is_key_full }))
+        Ok(Some(Self { name, target, is_ready, columns, published, generated, key, is_key_full, has_deferrable_key }))
     }
 
     /// Removes the values of generated columns, which PostgreSQL 18 can send.

@@ -122,6 +122,10 @@ impl<'a> Writer<'a> {
         if self.connection.transaction_status() == TransactionStatus::Idle {
             self.connection.execute("BEGIN")?;
         }
+        // The source checked the key after each statement, but here each row is a statement.
+        if self.pending.iter().any(|((_, table), _)| table.has_deferrable_key) {
+            self.connection.execute("SET CONSTRAINTS ALL DEFERRED")?;
+        }
         let (pending, mut sent, mut at) = (std::mem::take(&mut self.pending), 0, 0);
         self.pending_bytes = 0;
         let kind = |((number, _), change): &Pending| (*number, change.operation);
