@@ -129,7 +129,7 @@ impl Clients {
     }
 
     /// Serves a TCP client from this instance's own data. A follower serves it read-only, if `instance.pg.read_listen`
-    /// is set. On a leader or a standalone node it is an ordinary session.
+    /// is set. On a leader or a standalone node it is an ordinary session, and a shard routes it to a coordinator.
     pub fn serve_locally(&self, stream: TcpStream) {
         let stream = Stream::Tcp(TcpTransport::Open(stream));
         match &self.route {
