@@ -4,6 +4,7 @@ use cairn_client::Result;
 use cairn_subscriber::sql;
 
 use crate::database::{Database, relations};
+use crate::owner_query;
 
 /// The name of a table, and the list of its columns.
 pub(crate) type Table = [String; 2];
@@ -20,7 +21,8 @@ pub(crate) fn tables(database: &mut Database) -> Result<Vec<Table>> {
 
 /// Begins a transaction and takes its snapshot.
 pub(crate) fn take_snapshot(database: &mut Database) -> Result<()> {
-    database.execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SELECT pg_export_snapshot()")
+    let access = if database.is_cairn { "READ ONLY" } else { "READ WRITE" };
+    database.execute(&format!("BEGIN ISOLATION LEVEL REPEATABLE READ {access}; SELECT pg_export_snapshot()"))
 }
 
 /// Keeps DDL away from the tables until the open transaction ends.
@@ -39,7 +41,7 @@ pub(crate) fn compute(database: &mut Database, tables: &[Table], progress: &dyn 
         progress(sums.len() as u64, tables.len() as u64);
         let hash = format!("('x' || left(md5(convert_to(ROW({columns})::text, 'UTF8')), 16))::bit(64)::bigint");
         let query = format!("SELECT count(*) || ' rows, sum ' || coalesce(sum({hash}), 0) FROM ONLY {name}");
-        sums.push(database.value(&query, &[])?);
+        sums.push(owner_query::value(database, name, &query)?);
     }
     database.execute("COMMIT")?;
     Ok(sums)

@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 use cairn_client::{Config, Connection, Error, Result, parse_conninfo};
 use cairn_subscriber::sql::{self, USER_SCHEMA};
 
+use crate::apply_role;
+
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How long terminated sessions may take to end.
 const RELEASE_TIME: Duration = Duration::from_secs(30);
@@ -134,8 +136,8 @@ impl Database {
         if self.subscription(name)?.is_none() {
             return Ok(());
         }
-        let alter = format!("ALTER SUBSCRIPTION {name}");
-        self.execute(&format!("{alter} DISABLE; {alter} SET (slot_name = NONE); DROP SUBSCRIPTION {name}"))
+        let (alter, role) = (format!("ALTER SUBSCRIPTION {name}"), apply_role::removal(self)?);
+        self.execute(&format!("{alter} DISABLE; {alter} SET (slot_name = NONE); DROP SUBSCRIPTION {name}; {role}"))
     }
 
     pub(crate) fn drop_slot(&mut self, slot: &str) -> Result<()> {

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cairn_client::{Result, quote_literal};
 use cairn_subscriber::sql::{self, USER_SCHEMA};
 
+use crate::apply_role::NAME_PATTERN;
 use crate::database::{Database, relations};
 use crate::{Link, digest, fence, inventory};
 
@@ -47,9 +48,9 @@ pub(crate) fn read(database: &mut Database) -> Result<Definitions> {
             AND prokind <> 'a';
         SELECT format('role %I', rolname), ROW(rolsuper, rolinherit, rolcreaterole, rolcreatedb, rolcanlogin,
             rolreplication, rolbypassrls, rolconnlimit, rolpassword, rolvaliduntil)::text FROM pg_authid
-            WHERE rolname !~ '^pg_';
+            WHERE rolname !~ '^pg_|{NAME_PATTERN}';
         SELECT format('the membership of %s in %s', member::regrole, roleid::regrole), bool_or(admin_option)
-            FROM pg_auth_members GROUP BY 1;
+            FROM pg_auth_members WHERE member::regrole::text !~ '{NAME_PATTERN}' GROUP BY 1;
         SELECT 'the owner and privileges of ' || name, concat(owner::regrole, ARRAY(
                 SELECT DISTINCT concat(grantee::regrole, privilege_type, is_grantable) COLLATE \"C\"
                 FROM aclexplode(acl) WHERE grantee <> owner AND privilege_type <> 'MAINTAIN' ORDER BY 1))

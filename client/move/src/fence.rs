@@ -41,6 +41,24 @@ pub(crate) fn raise(database: &mut Database) -> Result<()> {
     run_exclusively(database, &triggers)
 }
 
+/// Leaves DDL on a read-only PostgreSQL to superusers, until [`lift`].
+pub(crate) fn forbid_ddl(database: &mut Database) -> Result<()> {
+    database.execute(&format!(
+        "DROP FUNCTION IF EXISTS {NAME}.refuse_ddl() CASCADE;
+        CREATE FUNCTION {NAME}.refuse_ddl() RETURNS event_trigger LANGUAGE plpgsql
+            SET search_path = pg_catalog, pg_temp AS $$ BEGIN
+                IF NOT (SELECT rolsuper FROM pg_roles WHERE rolname = current_user) THEN
+                    RAISE read_only_sql_transaction USING MESSAGE = 'this database has moved to Cairn',
+                        HINT = 'Only a superuser can change its schema.';
+                END IF;
+            END $$;
+        CREATE EVENT TRIGGER {NAME} ON ddl_command_start EXECUTE FUNCTION {NAME}.refuse_ddl();
+        ALTER EVENT TRIGGER {NAME} ENABLE ALWAYS"
+    ))?;
+    // A transaction may have run its DDL already.
+    end_sessions(database)
+}
+
 pub(crate) fn lift(database: &mut Database) -> Result<()> {
     if !is_raised(database)? {
         return Ok(());

@@ -7,7 +7,7 @@ use cairn_subscriber::sql::USER_SCHEMA;
 
 use crate::database::{Database, relations};
 use crate::definitions::{self, Definitions};
-use crate::{Kind, Link, fence, refused};
+use crate::{Kind, Link, apply_role, fence, owner_query, refused};
 
 const LACKS_IDENTITY: &str = "c.relkind = 'r' AND c.relreplident <> 'f' AND NOT EXISTS (SELECT FROM pg_index i
     WHERE i.indrelid = c.oid AND i.indimmediate
@@ -98,7 +98,7 @@ impl Link {
 
     /// Fails if the source could not apply the target's changes after a switch.
     pub(crate) fn check_way_back(&mut self) -> Result<()> {
-        let mut problems = Vec::new();
+        let mut problems = apply_role::problems(&mut self.source)?;
         if !self.source.is_cairn {
             for table in
                 self.source.relations_where(&format!("c.relkind = 'r' AND EXISTS ({GENERATED_IN_IDENTITY})"))?
@@ -109,7 +109,11 @@ impl Link {
                 ));
             }
         }
-        self.require_none(&problems, "there would be no way back", "Correct the problems above, or add --no-way-back.")
+        self.require_way_back(&problems)
+    }
+
+    pub(crate) fn require_way_back(&self, problems: &[String]) -> Result<()> {
+        self.require_none(problems, "there would be no way back", "Correct the problems above, or add --no-way-back.")
     }
 
     pub(crate) fn check_replicable(&mut self) -> Result<()> {
@@ -204,7 +208,7 @@ impl Link {
         // The first refresh forgets a table that was dropped and created again, so that the second one copies it.
         self.target.execute(&refresh)?;
         for table in self.unsubscribed_tables()? {
-            if !self.target.column(&format!("SELECT 1 FROM ONLY {table} LIMIT 1"), &[])?.is_empty() {
+            if owner_query::has_rows(&mut self.target, &table)? {
                 return Err(refused(format!("new table {table} already has rows on {}", self.target), "Empty it."));
             }
         }

@@ -15,11 +15,12 @@
 //! 1. `database` and `link`.
 //! 2. `moving`, with `inventory`, `definitions` and `collation`; `copying` and `trial`. Both load a `script` and copy
 //!    `roles`.
-//! 3. `switch`, with `verify`, `fence`, `sequences` and `checksum`.
+//! 3. `switch`, with `verify`, `fence`, `sequences`, `checksum`, `owner_query` and `apply_role`.
 //!
 //! The items of this crate are public only for the command line.
 #![doc(hidden)]
 
+mod apply_role;
 mod checksum;
 mod collation;
 mod copying;
@@ -30,6 +31,7 @@ mod fence;
 mod inventory;
 mod link;
 mod moving;
+mod owner_query;
 mod roles;
 mod script;
 mod sequences;

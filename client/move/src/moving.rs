@@ -13,7 +13,7 @@ use crate::collation::DefaultCollation;
 use crate::database::Database;
 use crate::inventory::holds_data;
 use crate::roles::Globals;
-use crate::{Link, refused, script};
+use crate::{Link, apply_role, owner_query, refused, script};
 
 /// The server's defaults that change what an application sees.
 const CARRIED_SETTINGS: [&str; 5] =
@@ -22,11 +22,20 @@ const CARRIED_SETTINGS: [&str; 5] =
 impl Link {
     /// Lists what prevents the move, and changes nothing.
     pub fn check_move(&mut self, pg_dump: &Path) -> Result<()> {
+        self.check_move_with(pg_dump, true)
+    }
+
+    /// Like [`Self::check_move`]. Without `way_back`, it accepts code that PostgreSQL could not run safely after a switch.
+    pub fn check_move_with(&mut self, pg_dump: &Path, way_back: bool) -> Result<()> {
         if self.is_under_way()? {
             self.check_replicable()?;
             self.check_same_schema(false)?;
         } else {
             self.plan(pg_dump)?;
+        }
+        if way_back {
+            let problems = apply_role::problems(&mut self.source)?;
+            self.require_way_back(&problems)?;
         }
         self.print("The check found no problem.");
         Ok(())
@@ -104,7 +113,7 @@ impl Link {
             }
         }
         for table in tables {
-            if !self.target.column(&format!("SELECT 1 FROM ONLY {table} LIMIT 1"), &[])?.is_empty() {
+            if owner_query::has_rows(&mut self.target, table)? {
                 problems.push(format!("table {table} already has rows on {}", self.target));
             }
         }

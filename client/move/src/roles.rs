@@ -6,6 +6,7 @@ use cairn_client::scanner::unquote;
 use cairn_client::{Result, quote_identifier, quote_literal};
 use cairn_subscriber::sql;
 
+use crate::apply_role::NAME_PATTERN;
 use crate::{Kind, Link, script};
 
 const ROLES: &str = "SELECT a.rolname, concat(format('CREATE ROLE %I', a.rolname),
@@ -16,12 +17,12 @@ const ROLES: &str = "SELECT a.rolname, concat(format('CREATE ROLE %I', a.rolname
         ' VALID UNTIL ' || quote_literal(a.rolvaliduntil::text),
         CASE r.rolpassword WHEN 'ldap' THEN ' USING LDAP' ELSE ' PASSWORD ' || quote_literal(a.rolpassword) END,
         format('; COMMENT ON ROLE %I IS ', a.rolname) || quote_literal(shobj_description(a.oid, 'pg_authid')))
-    FROM pg_authid a JOIN pg_roles r ON r.oid = a.oid WHERE a.rolname !~ '^pg_' ORDER BY a.oid";
+    FROM pg_authid a JOIN pg_roles r ON r.oid = a.oid WHERE a.rolname !~ '^pg_' AND a.rolname !~ $1 ORDER BY a.oid";
 
 /// Since PostgreSQL 16, a membership can confer nothing but the right to administer the role.
 const MEMBERSHIPS: &str = "SELECT concat(format('GRANT %s TO %s', roleid::regrole, member::regrole),
         CASE WHEN admin_option THEN ' WITH ADMIN OPTION' END)
-    FROM pg_auth_members m WHERE member >= 16384
+    FROM pg_auth_members m WHERE member >= 16384 AND member::regrole::text !~ $1
         AND NOT to_jsonb(m) @> '{\"inherit_option\": false, \"set_option\": false}'";
 
 /// The memberships that mean something else in Cairn, where each allows SET ROLE and follows the member's INHERIT.
@@ -36,7 +37,8 @@ const PRIVILEGES: &str = "SELECT format(CASE WHEN has_database_privilege('public
     FROM unnest(ARRAY['CONNECT', 'CREATE', 'TEMPORARY']) p
     UNION ALL SELECT format('GRANT %s ON DATABASE %s TO %I', p, $1::text, r.rolname)
     FROM unnest(ARRAY['CONNECT', 'CREATE', 'TEMPORARY']) p, pg_roles r
-    WHERE r.oid >= 16384 AND NOT r.rolsuper AND has_database_privilege(r.oid, current_database(), p)
+    WHERE r.oid >= 16384 AND NOT r.rolsuper AND r.rolname !~ $2
+        AND has_database_privilege(r.oid, current_database(), p)
         AND NOT has_database_privilege('public', current_database(), p)
         AND NOT EXISTS (SELECT FROM pg_auth_members m WHERE m.member = r.oid AND r.rolinherit
             AND has_database_privilege(m.roleid, current_database(), p))
@@ -58,10 +60,10 @@ impl Link {
     pub(crate) fn read_globals(&mut self) -> Result<Globals> {
         let present: HashSet<String> = self.target.column("SELECT rolname FROM pg_roles", &[])?.into_iter().collect();
         let (source, database) = (&mut self.source, self.target.name.as_str());
-        let missing = source.rows::<2>(ROLES, &[])?.into_iter().filter(|[name, _]| !present.contains(name));
+        let missing = source.rows::<2>(ROLES, &[NAME_PATTERN])?.into_iter().filter(|[name, _]| !present.contains(name));
         let mut roles: Vec<String> = missing.map(|[_, create]| create).collect();
-        roles.extend(source.column(MEMBERSHIPS, &[])?);
-        roles.extend(source.column(PRIVILEGES, &[database])?);
+        roles.extend(source.column(MEMBERSHIPS, &[NAME_PATTERN])?);
+        roles.extend(source.column(PRIVILEGES, &[database, NAME_PATTERN])?);
         let mut settings = Vec::new();
         for [role, scope, setting] in source.rows(SETTINGS, &[])? {
             let subject = match (role.is_empty(), scope == "0" && (self.kind == Kind::Copy || !present.contains(&role)))

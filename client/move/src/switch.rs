@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use cairn_client::{Error, Result};
 
 use crate::database::Database;
-use crate::{Console, Endpoint, Kind, Link, checksum, equality, fence, refused, sequences, trial};
+use crate::{Console, Endpoint, Kind, Link, apply_role, checksum, equality, fence, refused, sequences, trial};
 
 /// The pause begins once catching up takes less than this, or after this many tries.
 const CLOSE_ENOUGH: (Duration, usize) = (Duration::from_secs(1), 5);
@@ -106,7 +106,16 @@ impl Link {
         self.source.wait_until_none("prepared transactions", prepared, &[])?;
         let paused = Instant::now();
         fence::raise(&mut self.source)?;
+        let needs_role = way_back && apply_role::is_needed_by(&self.source);
+        if needs_role {
+            fence::forbid_ddl(&mut self.source)?;
+        }
         self.source.wait_until_none("prepared transactions", prepared, &[])?;
+        if needs_role {
+            // Until now, a role could still add code.
+            self.check_way_back()?;
+            apply_role::assign(&mut self.source)?;
+        }
         self.check_all_subscribed()?;
         self.check_same_definitions(false)?;
         self.drain(DRAIN_TIME_MAX)?;

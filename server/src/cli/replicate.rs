@@ -19,10 +19,10 @@ pub(super) struct Move {
     #[arg(long, value_name = "URL")]
     to: String,
     /// Only list what prevents the move. Changes nothing.
-    #[arg(long, group = "phase")]
+    #[arg(long, groups = ["phase", "switch_or_check"])]
     check: bool,
     /// Make PostgreSQL read-only and Cairn writable, replicate in reverse, and compare checksums.
-    #[arg(long, group = "phase")]
+    #[arg(long, groups = ["phase", "switch_or_check"])]
     switch: bool,
     /// After a switch, make PostgreSQL the writable side again.
     #[arg(long, group = "phase")]
@@ -33,8 +33,8 @@ pub(super) struct Move {
     /// Before a switch, end the replication.
     #[arg(long, group = "phase")]
     abort: bool,
-    /// Switch without replicating in reverse.
-    #[arg(long, requires = "switch")]
+    /// With --switch or --check: do not replicate in reverse.
+    #[arg(long, requires = "switch_or_check")]
     no_way_back: bool,
     /// The pg_dump program, which must be at least as new as the source.
     #[arg(long, value_name = "PATH", default_value = "pg_dump")]
@@ -50,7 +50,7 @@ impl Move {
         let (from, to) = (Endpoint::postgres(&self.from)?, Endpoint::cairn(&self.to)?);
         let mut link = Link::open(Kind::Move, &from, &to, CONSOLE)?;
         match self {
-            Self { check: true, .. } => link.check_move(&self.pg_dump),
+            Self { check: true, .. } => link.check_move_with(&self.pg_dump, !self.no_way_back),
             Self { switch: true, .. } => link.switch(!self.no_way_back),
             Self { switch_back: true, .. } => link.reversed(|back| back.switch(true)),
             Self { finish: true, .. } => link.finish(),

@@ -42,8 +42,15 @@ pub struct Published {
     /// Whether the table is partitioned. Any other table is read with ONLY.
     #[doc(hidden)]
     pub is_partitioned: bool,
-    /// Whether one of the columns is generated.
-    pub(crate) has_generated: bool,
+    /// The columns that the source generates.
+    pub(crate) generated: Vec<String>,
+    /// Whether the table has a column that is not generated, published or not.
+    pub(crate) stores_columns: bool,
+}
+
+fn quoted_names(json: &str) -> Result<Vec<String>> {
+    let names: Vec<String> = serde_json::from_str(json).map_err(|it| Error::new("08P01", it.to_string()))?;
+    Ok(names.iter().map(|name| quote_identifier(name)).collect())
 }
 
 /// Returns the published tables by their quoted names.
@@ -55,19 +62,21 @@ pub fn published_tables(source: &mut Connection, names: &[String]) -> Result<BTr
     // Earlier versions may list generated columns, but never send them.
     let lists_only_sent = sql::major_version(source) >= 18;
     let query = format!(
-        "SELECT t.schemaname, t.tablename, c.relkind, t.rowfilter, bool_or(a.attgenerated <> ''),
+        "SELECT t.schemaname, t.tablename, c.relkind, t.rowfilter, min(stored.attnum),
+            coalesce(json_agg(a.attname) FILTER (WHERE a.attgenerated <> ''), '[]'),
             coalesce(json_agg(a.attname ORDER BY a.attnum) FILTER (WHERE a.attnum > 0), '[]')
         FROM pg_publication_tables t JOIN pg_namespace n ON n.nspname = t.schemaname
         JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename
+        LEFT JOIN (SELECT attrelid, min(attnum) AS attnum FROM pg_attribute
+            WHERE attnum > 0 AND NOT attisdropped AND attgenerated = '' GROUP BY 1) stored ON stored.attrelid = c.oid
         LEFT JOIN pg_attribute a ON a.attrelid = c.oid AND a.attname = ANY (t.attnames) AND NOT a.attisdropped
             AND (a.attgenerated = '' OR {lists_only_sent})
         WHERE t.pubname IN ({}) GROUP BY t.pubname, 1, 2, 3, 4",
         sql::literals(names)
     );
     let mut tables = BTreeMap::<String, Published>::new();
-    for [schema, name, kind, filter, generated, columns] in sql::rows(source, &query, &[])? {
-        let columns: Vec<String> = serde_json::from_str(&columns).map_err(|it| Error::new("08P01", it.to_string()))?;
-        let columns: Vec<String> = columns.iter().map(|name| quote_identifier(name)).collect();
+    for [schema, name, kind, filter, stored, generated, columns] in sql::rows(source, &query, &[])? {
+        let (columns, generated) = (quoted_names(&columns)?, quoted_names(&generated)?);
         let (name, mut filter) = (sql::qualified(&schema, &name), (!filter.is_empty()).then(|| format!("({filter})")));
         if let Some(other) = tables.remove(&name) {
             if other.columns != columns {
@@ -76,8 +85,10 @@ pub fn published_tables(source: &mut Connection, names: &[String]) -> Result<BTr
             }
             filter = filter.zip(other.filter).map(|(own, other)| format!("{own} OR {other}"));
         }
-        tables
-            .insert(name, Published { columns, filter, is_partitioned: kind == "p", has_generated: generated == "t" });
+        tables.insert(
+            name,
+            Published { columns, filter, is_partitioned: kind == "p", generated, stores_columns: !stored.is_empty() },
+        );
     }
     // If another publication sends a partition through its ancestor, copying both would double the rows.
     let roots: Vec<String> = tables.iter().filter(|(_, it)| it.is_partitioned).map(|(name, _)| name.clone()).collect();

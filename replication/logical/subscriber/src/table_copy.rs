@@ -172,14 +172,19 @@ fn without_generated(local: &mut Connection, name: &str, published: &Published) 
     let query = "SELECT attname FROM pg_attribute WHERE attrelid = $1::text::regclass AND attgenerated <> ''";
     let generated: Vec<String> = sql::column(local, query, &[name])?.iter().map(|it| quote_identifier(it)).collect();
     let columns = published.columns.iter().filter(|column| !generated.contains(column)).cloned().collect();
-    Ok(Published { columns, filter: published.filter.clone(), ..*published })
+    Ok(Published { columns, filter: published.filter.clone(), generated: published.generated.clone(), ..*published })
 }
 
 fn copy_out_statement(name: &str, published: &Published) -> String {
     let (columns, only) = (sql::list(&published.columns), if published.is_partitioned { "" } else { "ONLY " });
-    // Without a query, the source needs less CPU.
-    if published.filter.is_none() && !published.is_partitioned && !published.has_generated && !columns.is_empty() {
-        return format!("COPY {name} ({columns}) TO STDOUT");
+    // Without a query, the source needs less CPU, and its planner calls none of the table's functions as our user.
+    let has_generated = published.columns.iter().any(|column| published.generated.contains(column));
+    if published.filter.is_none() && !published.is_partitioned && !has_generated {
+        if !columns.is_empty() {
+            return format!("COPY {name} ({columns}) TO STDOUT");
+        } else if !published.stores_columns {
+            return format!("COPY {name} TO STDOUT");
+        }
     }
     let filter = published.filter.as_ref().map(|filter| format!(" WHERE {filter}")).unwrap_or_default();
     format!("COPY (SELECT {columns} FROM {only}{name}{filter}) TO STDOUT")
