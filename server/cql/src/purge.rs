@@ -18,7 +18,7 @@ use crate::{Result, Server, now_millis};
 const BATCH_ROWS: usize = 100;
 /// After this many batches, the next table has its turn.
 const BATCHES_MAX: usize = 200;
-const TIMEOUTS: &str = "SET lock_timeout = '1s'; SET statement_timeout = '10s'";
+const SETTINGS: &str = "SET cairn.restricted = on; SET lock_timeout = '1s'; SET statement_timeout = '10s'";
 
 #[derive(Default)]
 pub(crate) struct Purger {
@@ -50,7 +50,7 @@ impl Purger {
             let mut session = server.log_in_as(&table.owner).await.inspect_err(|_| {
                 self.refused_logins.insert(table.owner.clone(), Instant::now());
             })?;
-            session.script(TIMEOUTS).await?;
+            session.script(SETTINGS).await?;
             self.sessions.insert(table.owner.clone(), session);
         }
         let session = self.sessions.get_mut(&table.owner).expect("the session is open");

@@ -10,6 +10,7 @@ use std::time::Instant;
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::comment::class;
 use cairn_sql_catalog::schema::Table;
+use cairn_sql_exec::auth::role_switch::RoleSwitch;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_router::sharding::{distribution_columns, expand_row, quoted_column_list};
@@ -135,6 +136,8 @@ impl Check<'_> {
         if !table.clusters.is_empty() {
             return Ok(true);
         }
+        // The session ends with this function, so its settings need no restoring.
+        let _restricted = RoleSwitch::restricted(session, owner);
         let (catalog, rows_before) = (session.catalog(), self.rows_checked.get());
         let mut verification = IndexVerification::new(&table, &catalog);
         loop {

@@ -74,6 +74,8 @@ pub struct Decoded {
     prefers_read_only: bool,
     /// `cairn.run_as_owner`.
     pub(crate) runs_as_owner: bool,
+    /// `cairn.restricted`.
+    pub(crate) restricted: bool,
     /// `cairn.read_only`.
     forbids_writes: bool,
     /// `lock_timeout` in milliseconds, 0: none.
@@ -538,6 +540,7 @@ impl Decoded {
             lock_timeout_ms: 0,
             replica: false,
             runs_as_owner: false,
+            restricted: false,
             statement_timeout_ms: 0,
             idle_in_transaction_timeout_ms: 0,
             idle_session_timeout_ms: 0,
@@ -594,6 +597,7 @@ impl Decoded {
                 self.read_only = self.prefers_read_only || self.forbids_writes;
             }
             "cairn.run_as_owner" => self.runs_as_owner = value == "on",
+            "cairn.restricted" => self.restricted = value == "on",
             "session_replication_role" => self.replica = value == "replica",
             "lock_timeout" => self.lock_timeout_ms = parse_duration_ms(value)?,
             "statement_timeout" => self.statement_timeout_ms = parse_duration_ms(value)?,

@@ -68,8 +68,8 @@ pub(crate) async fn authorize_and_run(
     }
     check_not_failed(&backend.state, &prepared)?;
     send_binder_notices(&prepared, client);
-    let mut owner = None;
-    if table_owner::applies(backend) && table_owner::is_write(&prepared) {
+    let mut owner = table_owner::enter_restricted(backend, &prepared);
+    if owner.is_none() && table_owner::applies(backend) && table_owner::is_write(&prepared) {
         prepared = Box::pin(revalidate::rebind_if_stale(backend, prepared)).await?;
         owner = table_owner::enter_write(backend, &prepared)?;
     }

@@ -27,8 +27,9 @@ const TRANSACTION_ROWS_MAX: usize = 100;
 /// The pause after a pass, as a multiple of the time of its query. It bounds the cost for a table without an index.
 const PAUSE_FACTOR: u32 = 20;
 const PAUSE_AFTER_ERROR: Duration = Duration::from_secs(10);
-const SETTINGS: [(&str, &str); 5] = [
+const SETTINGS: [(&str, &str); 6] = [
     ("application_name", "row expiry"),
+    ("cairn.restricted", "on"),
     ("default_transaction_isolation", "read committed"),
     ("default_transaction_read_only", "off"),
     ("lock_timeout", "100ms"),

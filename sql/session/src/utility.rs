@@ -12,6 +12,7 @@ use cairn_sql_distributed::participant::savepoints;
 use cairn_sql_distributed::platform::if_sharded;
 use cairn_sql_distributed::query::sizes::analyze_remote_tables;
 use cairn_sql_distributed::transaction::coordinator::{self, ALL_ROWS_SETTING};
+use cairn_sql_exec::auth::table_owner;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Severity};
 use cairn_sql_exec::client_ref::ClientRef;
@@ -221,7 +222,13 @@ async fn dispatch_utility(
             let command = prepared.text.strip_suffix(explained_text(&prepared.text)?).unwrap_or_default();
             let text = format!("{command}{}", named.text);
             let explained = prepare::prepare_one(backend, &text, &revalidate::params_of(&named))?;
-            return explain::run_explain(backend, &explained, &values, options, deadline, client).await;
+            let owner =
+                if table_owner::applies(backend) { table_owner::enter_write(backend, &explained)? } else { None };
+            let done = explain::run_explain(backend, &explained, &values, options, deadline, client).await;
+            if let Some(owner) = owner {
+                owner.leave(backend);
+            }
+            return done;
         }
         Utility::Explain { .. } => {
             return explain::run_explain(backend, prepared, params, options, deadline, client).await;

@@ -5,13 +5,14 @@
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 use cairn_tests::redis::{RedisClient, listen};
 use cairn_tests::server::{binary, command};
 use cairn_tests::{Client, Postgres, Server};
 
-use crate::shell::{cairn, directory, succeeds};
+use crate::plugins::enable_probe;
+use crate::shell::{cairn, directory, fails, succeeds};
 use crate::subscriptions::{until, url};
 use crate::{cql, kafka, tidy};
 
@@ -27,7 +28,6 @@ use Rule::{Exempt, Probed};
 const CLIENT: Rule = Exempt("it runs the statements of its user");
 const OWN_TABLES: Rule = Exempt("it uses only catalogs and the server's own tables");
 const NO_SQL: Rule = Exempt("it copies files or manages instances");
-const PLUGIN: Rule = Exempt("a plugin's jobs and handlers run as its own role");
 const SHARD: Rule = Exempt("a shard has no roles, and is refused the code that depends on them");
 
 /// The calls that open a session.
@@ -58,9 +58,9 @@ const SESSIONS: &[(&str, Rule)] = &[
     ("client/move/src/verify.rs", Probed(a_live_copy)),
     ("client/shell/src/completion.rs", OWN_TABLES),
     ("client/shell/src/terminal.rs", CLIENT),
-    ("plugin/host/src/jobs.rs", PLUGIN),
-    ("plugin/host/src/lifecycle/mod.rs", PLUGIN),
-    ("plugin/host/src/store.rs", PLUGIN),
+    ("plugin/host/src/jobs.rs", Probed(plugin_jobs)),
+    ("plugin/host/src/lifecycle/mod.rs", Probed(plugin_jobs)),
+    ("plugin/host/src/store.rs", Probed(plugin_jobs)),
     ("replication/logical/kafka/src/lib.rs", OWN_TABLES),
     ("replication/logical/kafka/src/sink/mod.rs", Probed(kafka_sources_and_sinks)),
     ("replication/logical/kafka/src/sink/snapshot.rs", Probed(kafka_sources_and_sinks)),
@@ -249,6 +249,65 @@ fn each_kind_of_write() {
 }
 
 #[test]
+fn writes_inside_other_statements() {
+    let server = Server::start(&[]);
+    let mut admin = server.connect();
+    plant(&mut admin);
+    let insert = "insert into own.t (n) values (nextval('public.numbers'))";
+    admin.ok(&format!(
+        "create sequence numbers; grant all on numbers to ann; create table mine (n int); create table copied (n int);
+        create function plain() returns void language plpgsql as $$ begin {insert}; end $$;
+        create function dynamic() returns void language plpgsql as $f$ begin execute $${insert}$$; end $f$;
+        create function definer() returns void security definer language sql as $$ {insert} $$;
+        create procedure commits() language plpgsql as $$ begin {insert}; commit; {insert}; end $$;
+        create function relay() returns trigger language plpgsql as $$ begin {insert}; return null; end $$;
+        create trigger relay after insert on mine execute function relay();
+        set cairn.run_as_owner = on; prepare written as with w as ({insert}) select"
+    ));
+    let with = format!("with w as ({insert} returning n)");
+    for statement in [
+        "select plain()",
+        "select dynamic()",
+        "select definer()",
+        "call commits()",
+        "insert into mine values (1)",
+        "execute written",
+        "explain analyze execute written",
+        &format!("do $$ declare k int; begin {insert} returning n into k; insert into mine values (k); end $$"),
+        &format!("do $$ declare r record; begin for r in {insert} returning n loop end loop; end $$"),
+        &format!("do $$ declare c refcursor; begin open c for {insert} returning n; end $$"),
+        &format!("do $$ declare k int; begin {with} select n into k from w; end $$"),
+        &format!("{with} select * from w"),
+        &format!("({with} select * from w) order by 1"),
+        &format!("{with} insert into copied table w"),
+        &format!("{with} delete from copied where n in (table w)"),
+        &format!("explain analyze {insert}"),
+        &format!("explain analyze {with} table w"),
+        &format!("copy ({insert} returning n) to stdout"),
+        &format!("copy ({with} table w) to stdout"),
+    ] {
+        println!("{statement}");
+        assert_eq!(admin.run_copy(statement, None).1.map(|failure| failure.message), None);
+        assert_seen(&mut admin, ALL);
+    }
+    admin.ok("do $$ begin truncate own.t; end $$");
+    assert_seen(&mut admin, "statement");
+    // The rest of the routine has its own role again, and none of her settings.
+    as_ann(&mut admin, "create table own.u (path text default set_config('search_path', 'own', false))");
+    admin.ok("do $$ begin insert into own.u default values;
+        create table after as select current_user as who, current_setting('search_path') as path; end $$");
+    assert_eq!(admin.ok("table after").text(), "postgres,\"$user\", public");
+
+    // One statement cannot run as two roles.
+    admin.ok("create role bob; alter table copied owner to bob");
+    assert_eq!(admin.err(&format!("{with} insert into copied table w")), "0A000");
+    assert_eq!(admin.err(&format!("create table made as {with} table w")), "0A000");
+    assert_eq!(admin.err(&format!("{with} select * into made from w")), "0A000");
+    admin.ok("create table made as with w as (delete from mine returning n) table w");
+    assert_seen(&mut admin, "");
+}
+
+#[test]
 fn a_subscription() {
     let (source, target) = (Server::start(&[]), Server::start(&[]));
     let (mut source_admin, mut admin) = (source.connect(), target.connect());
@@ -302,21 +361,95 @@ fn a_live_copy() {
     assert_eq!(target.connect().ok("select distinct who from own.seen").value(), "ann");
 }
 
+fn mover(postgres: &Postgres, server: &Server, flags: &[&str]) -> Command {
+    let mut mover = command(&binary());
+    mover.args(["move", "--from", &postgres.url(), "--to", &url(server.port())]).args(flags);
+    mover.arg("--pg-dump").arg(postgres.client_program("pg_dump").get_program());
+    mover
+}
+
 #[test]
 fn a_move() {
     let (postgres, server) = (Postgres::start(), Server::start(&[]));
     let mut source = postgres.connect();
     plant(&mut source);
     as_ann(&mut source, "insert into own.t values (1); delete from own.seen");
-    let mut mover = command(&binary());
-    mover.args(["move", "--from", &postgres.url(), "--to", &url(server.port())]);
-    succeeds(mover.arg("--pg-dump").arg(postgres.client_program("pg_dump").get_program()));
+    succeeds(&mut mover(&postgres, &server, &[]));
     let mut admin = server.connect();
     admin.ok("set cairn.read_only = off");
     assert_seen(&mut admin, "check");
     as_ann(&mut source, "insert into own.t values (2)");
     until_applied(&mut admin, "select sum(n) from own.t", "3");
     assert_eq!(admin.ok("select who, kind from own.seen where is_restricted or who <> 'ann'").text(), "ann,check");
+}
+
+/// PostgreSQL evaluates `planned()` whenever it plans a query over one of these tables, and the rest when it applies.
+const MOVED_TABLES: &str = "create role ann; create schema own authorization ann; set role ann;
+    create function own.unprivileged(int) returns int language sql immutable
+        as $$ select 1 / (current_user <> 'postgres')::int $$;
+    create function own.planned() returns int language sql immutable as $$ select own.unprivileged(1) $$;
+    create domain own.checked as int check (own.unprivileged(value) = 1);
+    create table own.t (n int primary key check (own.unprivileged(n) = 1), d own.checked,
+        g int generated always as (own.unprivileged(n)) stored);
+    create index on own.t ((n + own.planned())) where n > own.planned();
+    create table own.counted (n int primary key); create statistics own.s on (n + own.planned()) from own.counted;
+    create table own.empty (); alter table own.empty replica identity full; create index on own.empty (own.planned());
+    insert into own.t values (1, 1); insert into own.counted values (1); insert into own.empty default values;
+    alter table own.t enable row level security, force row level security; reset role";
+
+#[test]
+fn postgresql_runs_no_code_as_its_superuser_during_a_move() {
+    let (postgres, server) = (Postgres::start(), Server::start(&[]));
+    postgres.connect().ok(MOVED_TABLES);
+    for phase in [&["--check"][..], &[], &["--switch"]] {
+        succeeds(&mut mover(&postgres, &server, phase));
+    }
+    server.connect().ok("set cairn.run_as_owner = on; insert into own.t values (2, 2), (3, 3);
+        update own.t set d = 4; delete from own.t where n = 1; truncate own.counted");
+    let mut source = postgres.connect();
+    if source.ok("select current_setting('server_version_num')::int < 160000").value() == "t" {
+        let owner = "select rolsuper from pg_subscription join pg_roles r on r.oid = subowner";
+        assert_eq!(source.ok(owner).value(), "f");
+        source.ok("set default_transaction_read_only = off; set role ann");
+        assert_eq!(source.err("alter table own.t add check (n > 0)"), "25006");
+    }
+    assert!(succeeds(&mut mover(&postgres, &server, &["--switch-back"])).contains("3 tables are equal"));
+    let mut source = postgres.connect();
+    assert_eq!(source.ok("select count(*) from pg_roles where rolname like 'cairn%'").value(), "0");
+    source.ok("set role ann; alter table own.t no force row level security");
+    assert_eq!(source.ok("select sum(n), sum(d) from own.t").text(), "5,8");
+}
+
+#[test]
+fn postgresql_15_gives_no_role_the_tables_of_another_on_the_way_back() {
+    let (postgres, server) = (Postgres::start(), Server::start(&[]));
+    let mut source = postgres.connect();
+    let is_15 = source.ok("select current_setting('server_version_num')::int < 160000").value() == "t";
+    source.ok("create role ann; create schema own authorization ann; create table secret (n int primary key);
+        set role ann; create function own.f(int) returns int language sql immutable as 'select $1';
+        create table own.plain (n serial primary key check (n > 0), at timestamptz default now(),
+            id uuid default gen_random_uuid(), name text);
+        create index on own.plain (lower(name))");
+    succeeds(&mut mover(&postgres, &server, &["--check"]));
+    for (code, object) in [
+        ("create table own.t (n int primary key check (own.f(n) > 0))", "table own.t"),
+        ("create table own.t (n int primary key check (set_config('work_mem', '1MB', false) <> ''))", "table own.t"),
+        ("create table own.t (n int primary key default own.f(1))", "table own.t"),
+        ("create table own.t (n int primary key); create index on own.t (own.f(n))", "table own.t"),
+        ("create domain own.d as int check (own.f(value) > 0); create table own.t (n own.d primary key)", "type own.d"),
+    ] {
+        source.ok(&format!("drop table if exists own.t; {code}"));
+        let check = mover(&postgres, &server, &["--check"]).output().unwrap();
+        let report = String::from_utf8_lossy(&check.stdout);
+        let is_named = report.contains(&format!("{object} calls")) && report.contains("table public.secret");
+        assert_eq!((check.status.success(), is_named), (!is_15, is_15), "{code}: {check:?}");
+    }
+    succeeds(&mut mover(&postgres, &server, &["--check", "--no-way-back"]));
+    succeeds(&mut mover(&postgres, &server, &[]));
+    if is_15 {
+        fails(&mut mover(&postgres, &server, &["--switch"]), "there would be no way back");
+    }
+    succeeds(&mut mover(&postgres, &server, &["--switch", "--no-way-back"]));
 }
 
 #[test]
@@ -501,7 +634,29 @@ fn expiry() {
     );
     cql("UPDATE k.t USING TTL 1 SET v = 1 WHERE p = 1");
     until(&mut admin, "select count(distinct kind) from own.seen", "2");
-    assert_eq!(admin.ok("select distinct who from own.seen").text(), "ann");
+    assert_seen(&mut admin, "expiry purge");
+}
+
+/// A job has the plugin's role, like a client's session. That role owns the plugin's tables.
+#[test]
+fn plugin_jobs() {
+    let server = Server::start(&[]);
+    let mut admin = enable_probe(&server, "default");
+    admin.ok(&include_str!("owner_rule.sql")
+        .replace('@', "t")
+        .replace("create role ann login;", "")
+        .replace("ann;", "plugin_probe;")
+        .replace("'ann'", "'plugin_probe'"));
+    admin.ok("set role plugin_probe;
+        create function own.relay() returns trigger language plpgsql
+            as 'begin insert into own.t values (new.id); return null; end';
+        create trigger relay after insert on public.events for each row when (new.event in ('once', 'each'))
+            execute function own.relay();
+        reset role");
+    admin.ok("alter plugin probe 1.0.0 add service timer to tier default");
+    until(&mut admin, "select count(distinct event) from events where event in ('once', 'each')", "2");
+    let seen = "select who, is_restricted, string_agg(distinct kind, ' ') from own.seen group by 1, 2";
+    assert_eq!(admin.ok(seen).text(), format!("plugin_probe,t,{ALL}"));
 }
 
 #[test]

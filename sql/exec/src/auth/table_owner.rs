@@ -1,13 +1,17 @@
 //! `cairn.run_as_owner`, which workers and tools turn on because they write the tables of all roles.
 //!
-//! A client's write then runs as the owner of its target, in a security-restricted operation. So do the triggers that
+//! Each write then runs as the owner of its targets, in a security-restricted operation. So do the triggers that
 //! a statement fires, and the work of DDL on existing rows. Domain checks and immutable functions can already run while
 //! a statement is bound and while its parameters are read, so those steps switch the role too.
 //!
 //! The statement's own text keeps the privileges of the session's user on relations and schemas. An owner therefore
 //! cannot stop a worker with REVOKE or with forced row-level security. Routines do not inherit those privileges.
+//!
+//! `cairn.restricted` is for workers that have a session of the owner. It restricts each statement, and keeps the role.
 
-use cairn_sql_binder::tree::Statement;
+use cairn_sql_binder::ddl::Ddl;
+use cairn_sql_binder::remote::interleaved::parts;
+use cairn_sql_binder::tree::{Query, Statement};
 use cairn_sql_binder::utility::{CopySource, Utility};
 use cairn_sql_binder::{Binder, adds_expressions};
 use cairn_sql_catalog::comment::class;
@@ -18,51 +22,72 @@ use cairn_sql_catalog::{Catalog, Oid, inheritance};
 use cairn_sql_parser::{ParsedStatement, parse};
 use cairn_sql_types::{SqlError, SqlState, TypeId};
 
-use crate::auth::role_switch::{RestrictedScope, RoleSwitch, SwitchedRole};
+use crate::auth::role_switch::{RestrictedScope, RoleSwitch, SwitchedRole, is_restricted};
 use crate::backend::Backend;
 use crate::core::activity::SessionActivity;
 use crate::functions::facts::LazyFacts;
 use crate::plan::prepared::Prepared;
 
-/// Returns whether the setting is on, and no routine is running.
-#[inline]
-fn is_outside_routines(backend: &Backend) -> bool {
-    backend.settings.decoded().runs_as_owner && backend.call_depth() == 0
-}
-
-/// Returns whether a write that starts now must run as the owner of its target.
+/// Returns whether a write that starts now must run as the owner of its target. The parts of a statement that already
+/// runs as an owner need no further switch, but the statements of the routines that it calls do.
 #[inline]
 pub fn applies(backend: &Backend) -> bool {
-    is_outside_routines(backend) && backend.activity.switched.borrow().is_none()
+    backend.settings.decoded().runs_as_owner
+        && backend.activity.switched.borrow().as_ref().is_none_or(|switched| switched.caller.is_none())
 }
 
 /// Returns whether a statement has a target.
 pub fn is_write(prepared: &Prepared) -> bool {
-    prepared.statement().and_then(bound_target).is_some()
+    prepared.statement().is_some_and(|statement| !bound_targets(statement).is_empty())
+}
+
+/// Returns whether `cairn.restricted` applies to a statement.
+#[inline]
+fn needs_restriction(backend: &Backend, prepared: &Prepared) -> bool {
+    backend.settings.decoded().restricted
+        && !is_restricted(&backend.activity)
+        && !matches!(prepared.statement(), None | Some(Statement::Utility(_)))
+}
+
+/// Begins the operation of a statement under `cairn.restricted`.
+#[doc(hidden)]
+#[inline]
+pub fn enter_restricted(backend: &Backend, prepared: &Prepared) -> Option<Box<RestrictedScope>> {
+    needs_restriction(backend, prepared)
+        .then(|| Box::new(RestrictedScope::enter(backend, backend.session_identity().identity.role)))
 }
 
 /// Returns whether a write can reach the expressions of another role, and so must take the general path on the catalog
 /// shard. Its plan must be current.
 #[inline]
 pub fn needs_scope(backend: &Backend, prepared: &Prepared) -> bool {
-    applies(backend) && is_write(prepared) && {
-        let user = backend.session_identity().identity.role;
-        let is_own = owner_of_statement(backend, prepared).is_ok_and(|owner| owner.is_none_or(|owner| owner == user));
-        !is_own || !prepared.foreign_key_tables(|| backend.catalog()).is_empty()
-    }
+    needs_restriction(backend, prepared)
+        || applies(backend) && is_write(prepared) && {
+            let user = backend.session_identity().identity.role;
+            let is_own =
+                owner_of_statement(backend, prepared).is_ok_and(|owner| owner.is_none_or(|owner| owner == user));
+            !is_own || !prepared.foreign_key_tables(|| backend.catalog()).is_empty()
+        }
 }
 
 /// Begins the operation of a write. Its plan must be current.
 pub fn enter_write(backend: &Backend, prepared: &Prepared) -> Result<Option<Box<RestrictedScope>>, SqlError> {
+    let Some(owner) = owner_of_statement(backend, prepared)? else { return Ok(None) };
+    let switch = switch_to(backend, owner);
+    if prepared.statement().is_some_and(creates_table) {
+        // The new table would belong to that owner.
+        let refusal =
+            SqlError::unsupported("CREATE TABLE AS with a write to another role's table under cairn.run_as_owner");
+        return if switch.is_some() { Err(refusal.hint("Create the table first, and use INSERT.")) } else { Ok(None) };
+    }
     // The scope exists even without a switch, because a referential action can reach the code of another role.
-    let enter = |owner: Oid| Box::new(RestrictedScope::new(backend, switch_to(backend, owner)));
-    Ok(owner_of_statement(backend, prepared)?.map(enter))
+    Ok(Some(Box::new(RestrictedScope::new(backend, switch))))
 }
 
 /// Begins the operation for a table's triggers or deferred checks, or for the work of DDL on its rows.
 #[inline]
 pub fn enter_table(backend: &Backend, table: &Table) -> Option<RestrictedScope> {
-    if !is_outside_routines(backend) {
+    if !backend.settings.decoded().runs_as_owner {
         return None;
     }
     let switch = switch_to(backend, backend.catalog().action_role(table)?)?;
@@ -92,8 +117,8 @@ impl<'a> InputScope<'a> {
         if !applies(backend) {
             return Ok(None);
         }
-        let target = named_target(backend, catalog, statement)?;
-        Ok(Self::enter(backend, common_owner(backend, catalog, target.as_slice())?))
+        let targets = named_targets(backend, catalog, statement)?;
+        Ok(Self::enter(backend, common_owner(backend, catalog, &targets)?))
     }
 
     fn enter(backend: &'a Backend, owner: Option<Oid>) -> Option<Self> {
@@ -153,24 +178,49 @@ fn owner_of_statement(backend: &Backend, prepared: &Prepared) -> Result<Option<O
         let (catalog, mut targets) = (backend.catalog(), Vec::new());
         if prepared.bound.as_ref().is_some_and(|bound| bound.flags.through_view) {
             let Some(statement) = parse(prepared.text_as_bound())?.pop() else { return Ok(None) };
-            targets.extend(named_target(backend, &catalog, &statement)?);
+            targets.extend(named_targets(backend, &catalog, &statement)?);
         }
-        targets.extend(prepared.statement().and_then(bound_target));
+        targets.extend(prepared.statement().into_iter().flat_map(bound_targets));
         common_owner(backend, &catalog, &targets)
     };
     prepared.attachment(|| StatementOwner(find())).0.clone()
 }
 
-fn bound_target(statement: &Statement) -> Option<Oid> {
-    let Statement::Utility(utility) = statement else { return statement.target().map(|table| table.oid) };
-    let Utility::Copy(copy) = &**utility else { return None };
-    let CopySource::Table(table, _) = &copy.source else { return None };
-    copy.from.then_some(table.oid)
+/// Returns the tables that a statement and its WITH items write.
+fn bound_targets(statement: &Statement) -> Vec<Oid> {
+    let of_query = |query: &Query| -> Vec<Oid> {
+        query.with.iter().filter_map(|item| item.write.as_deref()).flat_map(bound_targets).collect()
+    };
+    match statement {
+        Statement::Utility(utility) => match &**utility {
+            Utility::Copy(copy) => match &copy.source {
+                CopySource::Table(table, _) => Vec::from_iter(copy.from.then_some(table.oid)),
+                CopySource::Query(query) => of_query(query),
+            },
+            Utility::Explain { statement, .. } => bound_targets(statement),
+            _ => Vec::new(),
+        },
+        Statement::Ddl(ddl) => match &**ddl {
+            Ddl::CreateTableAs { query: Some(query), .. } => of_query(query),
+            _ => Vec::new(),
+        },
+        _ => parts(statement).filter_map(Statement::target).map(|table| table.oid).collect(),
+    }
 }
 
-fn named_target(backend: &Backend, catalog: &Catalog, statement: &ParsedStatement) -> Result<Option<Oid>, SqlError> {
+/// Returns whether a statement with targets is CREATE TABLE AS.
+fn creates_table(statement: &Statement) -> bool {
+    match statement {
+        Statement::Utility(utility) => {
+            matches!(&**utility, Utility::Explain { statement, .. } if creates_table(statement))
+        }
+        _ => matches!(statement, Statement::Ddl(_)),
+    }
+}
+
+fn named_targets(backend: &Backend, catalog: &Catalog, statement: &ParsedStatement) -> Result<Vec<Oid>, SqlError> {
     let settings = backend.bind_settings();
-    backend.with_fold_context(|context| Ok(Binder::new(catalog, &settings, context, Vec::new()).target_of(statement)))
+    backend.with_fold_context(|context| Ok(Binder::new(catalog, &settings, context, Vec::new()).targets_of(statement)))
 }
 
 /// Returns the role for a write to these relations and their descendants. A statement has one current user, so among
@@ -200,7 +250,8 @@ fn common_owner(backend: &Backend, catalog: &Catalog, targets: &[Oid]) -> Result
     let (Some(name), shared) = (first_name, backend.shared_catalog()) else { return Ok(None) };
     let is_common = |role: &Oid| owners.iter().all(|other| shared.identity(*other, backend.database.oid).has(*role));
     owners.iter().copied().find(is_common).map(Some).ok_or_else(|| {
-        SqlError::unsupported(format!("writing \"{name}\" as its owner, with expressions of another role"))
-            .hint("Give its partitions, child tables or base table the same owner, or write to them directly.")
+        SqlError::unsupported(format!("writing \"{name}\" as its owner, with expressions of another role")).hint(
+            "Give the tables that the statement writes the same owner, or write each with a statement of its own.",
+        )
     })
 }

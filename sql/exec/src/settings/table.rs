@@ -209,6 +209,7 @@ static DEFINITIONS: &[Definition] = &[
         Kind::Counted(Some(Unit::KILOBYTES), 0, i32::MAX as i64),
         "Sets the maximum memory of all sessions of the login role.",
     )),
+    hidden(setting("cairn.restricted", "off", Kind::Bool, "Runs each statement in a security-restricted operation.")),
     hidden(setting("cairn.run_as_owner", "off", Kind::Bool, "Runs each write as the owner of its table.")),
     superuser_only(setting(
         "cairn.transaction_timeout_max",

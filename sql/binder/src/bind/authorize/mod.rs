@@ -16,6 +16,7 @@
 mod ddl;
 mod object;
 mod publication;
+mod targets;
 
 use cairn_sql_catalog::acl::{Kind, Privileges};
 use cairn_sql_catalog::comment::class;
@@ -26,7 +27,6 @@ use self::ddl::authorize_ddl;
 use self::object::{lookup_relation, owns_database, require_create};
 use super::Binder;
 use super::access::{check_access, privilege_denied, relation_kind};
-use cairn_sql_parser::ParsedStatement;
 use cairn_sql_parser::ast::ddl::{Persistence, Utility};
 use cairn_sql_parser::ast::{Body, ObjectName, Statement};
 
@@ -38,25 +38,6 @@ fn ignore_not_found<T>(lookup: Result<T, SqlError>) -> Result<Option<T>, SqlErro
         Ok(found) => Ok(Some(found)),
         Err(error) if error.state() == SqlState::INSUFFICIENT_PRIVILEGE => Err(error),
         Err(_) => Ok(None),
-    }
-}
-
-impl Binder<'_> {
-    /// Returns the relation that a statement names as the target of its write. It evaluates nothing.
-    #[doc(hidden)]
-    pub fn target_of(&self, statement: &ParsedStatement) -> Option<Oid> {
-        let name = match &*statement.tree {
-            Statement::Insert(insert) => &insert.table,
-            Statement::Update(update) => &update.table,
-            Statement::Delete(delete) => &delete.table,
-            Statement::Merge(merge) => &merge.table,
-            Statement::Utility(utility) => {
-                let Utility::Copy(copy) = &**utility else { return None };
-                copy.table.as_ref().filter(|_| copy.from)?
-            }
-            Statement::Query(_) | Statement::Ddl(_) => return None,
-        };
-        lookup_relation(self, name).ok().flatten().map(|relation| relation.identity().2)
     }
 }
 
