@@ -33,6 +33,7 @@ pub mod interpreter;
 mod memory;
 mod moddatetime;
 mod query_loops;
+mod redis_conflicts;
 mod redundant_updates;
 pub mod spi;
 mod sql;

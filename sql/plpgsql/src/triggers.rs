@@ -71,6 +71,9 @@ async fn call_triggers(
     deadline: Option<Instant>,
     frame: &mut Frame,
 ) -> Result<Option<Vec<Datum>>, Failure> {
+    if event.finds_conflict {
+        return Box::pin(crate::redis_conflicts::find_member(backend, event, frame)).await;
+    }
     let _owner = RoleSwitch::for_triggers(backend, &event);
     let triggers: Vec<_> = enabled_triggers(backend, &event).cloned().collect();
     for trigger in &triggers {

@@ -65,6 +65,9 @@ pub struct TriggerEvent {
     /// Whether a referential action has caused the event.
     #[doc(hidden)]
     pub is_action: bool,
+    /// Whether no trigger fires, and the answer is the row of a Redis member view with which `new` conflicts.
+    #[doc(hidden)]
+    pub finds_conflict: bool,
     /// The old and the new transition table, each as an array of records, if a trigger reads them.
     pub transition_rows: Option<[Datum; 2]>,
 }
@@ -84,6 +87,7 @@ impl TriggerEvent {
             selected,
             is_due: false,
             is_action: false,
+            finds_conflict: false,
             transition_rows,
         }
     }

@@ -15,6 +15,7 @@ use cairn_sql_binder::tree::{
     Body, BoundCheck, ConflictAction, Expr, Insert, InsertSource, OnConflict, OutputColumn, Query, RelId, Statement,
     Target,
 };
+use cairn_sql_catalog::redis_keyspace::is_member_view;
 use cairn_sql_catalog::schema::{Oid, Table, TableKey};
 use cairn_sql_catalog::trigger::Event;
 use cairn_txn::LockMode;
@@ -224,8 +225,10 @@ impl Builder<'_> {
 
     fn conflict(&mut self, on: &OnConflict, returning: &[Target], draft: &mut Draft<'_>) -> Planned<Conflict> {
         let (arbiters, exclusions) = arbiters(&self.planner.shape(draft.table), on.arbiter);
+        let catalog = self.planner.catalog;
+        let is_on_members = catalog.view(draft.table.oid).is_some_and(|view| is_member_view(catalog, view));
         let ConflictAction::Update { excluded: proposed, assignments, filter } = &on.action else {
-            return Ok(Conflict { arbiters, exclusions, update: None });
+            return Ok(Conflict { arbiters, exclusions, is_on_members, update: None });
         };
         let excluded = self.new_register();
         self.relations.extend([(draft.rel, draft.target), (*proposed, excluded)]);
@@ -242,7 +245,7 @@ impl Builder<'_> {
         self.aliases.extend(returned.iter().enumerate().map(|(at, (rel, column, _))| ((*rel, *column), (old.0, at))));
         let update =
             ConflictUpdate { action: draft.actions.len() - 1, filter: self.expressions(filter)?, excluded, old };
-        Ok(Conflict { arbiters, exclusions, update: Some(update) })
+        Ok(Conflict { arbiters, exclusions, is_on_members, update: Some(update) })
     }
 
     fn change<'s>(

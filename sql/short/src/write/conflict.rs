@@ -25,6 +25,18 @@ pub(super) enum Outcome {
     Conflicts,
 }
 
+/// Identifies a row of a Redis member view by its first two columns.
+pub(super) type MemberKey = Vec<Vec<u8>>;
+
+pub(super) fn member_key(row: &[Datum]) -> MemberKey {
+    let bytes = |value: &Datum| match value {
+        Datum::Bytea(bytes) => bytes.to_vec(),
+        Datum::Int8(position) => position.to_be_bytes().to_vec(),
+        _ => Vec::new(),
+    };
+    row.iter().take(2).map(bytes).collect()
+}
+
 /// Looks for a row that conflicts with the proposed one. `view` is the view at the start of the statement.
 pub(super) fn find_conflict(
     plan: &WritePlan,

@@ -1,5 +1,6 @@
 //! The Write operator. It applies an action to each input row, and returns the rows that it has written.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cairn_sql_catalog::trigger::Event;
@@ -7,7 +8,7 @@ use cairn_sql_types::{Datum, SqlError};
 use cairn_txn::LockMode;
 
 use super::change::{Change, Origin};
-use super::conflict::Outcome;
+use super::conflict::{MemberKey, Outcome, member_key};
 use super::encode_given;
 use super::remote::upsert::{Upsert, Upserted};
 use super::remote::{self, RemoteRow, RemoteTarget};
@@ -59,6 +60,8 @@ pub(crate) struct Conflict {
     pub(crate) arbiters: Vec<IndexRef>,
     /// The index positions of the exclusion constraints whose conflicts are handled.
     pub(crate) exclusions: Vec<usize>,
+    /// Whether the target is a view of Redis members, whose conflicts the session finds.
+    pub(crate) is_on_members: bool,
     /// `None` for DO NOTHING.
     pub(crate) update: Option<ConflictUpdate>,
 }
@@ -83,6 +86,8 @@ pub(crate) struct Write {
     values: Vec<Evaluator>,
     conflict_filter: Option<Evaluator>,
     router: Option<Box<Router>>,
+    /// The Redis members that ON CONFLICT DO UPDATE has written.
+    written_members: BTreeSet<MemberKey>,
     step: Step,
 }
 
@@ -103,6 +108,8 @@ enum Step {
     /// Testing the WHERE clause of DO UPDATE.
     Conflict,
     Change(Change),
+    /// Looking for the Redis member with which a proposed row conflicts.
+    FindMember(Vec<Datum>),
     Instead(ViewRow),
     /// Storing a written remote row, if it must not wait for the others.
     Store,
@@ -119,6 +126,7 @@ impl Write {
             values: plan.actions.iter().map(|action| Evaluator::new(&action.values)).collect(),
             conflict_filter: plan.conflict_update().map(|update| Evaluator::new(&update.filter)),
             router: Router::new(&plan),
+            written_members: BTreeSet::new(),
             step: if plan.remote.is_some() { Step::Begin } else { Step::Start(0) },
             plan: plan.clone(),
         })
@@ -128,6 +136,10 @@ impl Write {
 impl WritePlan {
     pub(super) fn conflict_update(&self) -> Option<&ConflictUpdate> {
         self.conflict.as_ref()?.update.as_ref()
+    }
+
+    fn is_on_members(&self) -> bool {
+        self.conflict.as_ref().is_some_and(|conflict| conflict.is_on_members)
     }
 
     /// Returns the action for the input row, or `None` if MERGE leaves it alone.
@@ -146,10 +158,14 @@ impl WritePlan {
         let (shape, values) = (&self.schema.tables[0].shape, action.columns.iter().copied().zip(values.drain(..)));
         if shape.table.has_instead_triggers() {
             let (event, width) = (action.event, shape.table.columns.len());
-            let old = (event != Event::Insert).then(|| cx.state.registers[self.input].values()[..width].to_vec());
+            let found = if self.conflict.is_some() { self.target } else { self.input };
+            let old = (event != Event::Insert).then(|| cx.state.registers[found].values()[..width].to_vec());
             let mut new = (event != Event::Delete).then(|| old.clone().unwrap_or_else(|| vec![Datum::Null; width]));
             if let Some(new) = &mut new {
                 values.for_each(|(column, value)| new[column] = value);
+            }
+            if event == Event::Insert && self.is_on_members() {
+                return Ok(Step::FindMember(new.unwrap_or_default()));
             }
             return Ok(Step::Instead(ViewRow { event, old, new, has_fired: false }));
         }
@@ -283,8 +299,27 @@ impl Operator for Write {
                     None => None,
                 }
                 .map_or(Step::Fetch, Step::Evaluate),
+                Step::FindMember(row) => match (writer.find_member(row, cx)?, plan.conflict_update()) {
+                    (None, _) => {
+                        let new = Some(std::mem::take(row));
+                        Step::Instead(ViewRow { event: Event::Insert, old: None, new, has_fired: false })
+                    }
+                    (Some(_), None) => Step::Fetch,
+                    (Some(found), Some(_)) if self.written_members.contains(&member_key(&found)) => {
+                        return Err(crate::distributed::affects_row_twice().into());
+                    }
+                    (Some(found), Some(update)) => {
+                        *cx.register(plan.target).values_mut() = found;
+                        cx.register(update.excluded).values_mut().append(row);
+                        Step::Conflict
+                    }
+                },
                 Step::Instead(row) => {
                     is_written = writer.fire_instead(row, cx)?;
+                    if is_written && plan.is_on_members() && plan.conflict_update().is_some() {
+                        self.written_members.insert(member_key(cx.register(plan.target).values()));
+                        plan.set_xmax(row.event == Event::Update, cx);
+                    }
                     Step::Fetch
                 }
                 Step::Change(change) => {

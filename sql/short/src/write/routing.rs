@@ -142,7 +142,7 @@ impl RoutingPlan {
         let conflict = parent.conflict.as_ref().map(|conflict| {
             let (arbiters, exclusions) = arbiters(&shape, arbiter);
             let update = conflict.update.as_ref().map(|own| ConflictUpdate { filter: own.filter.clone(), ..*own });
-            Conflict { arbiters, exclusions, update }
+            Conflict { arbiters, exclusions, is_on_members: false, update }
         });
         let (actions, input, target) = (parent.actions.iter().map(action).collect(), parent.input, self.register);
         let plan = WritePlan {

@@ -226,6 +226,13 @@ impl RowWriter {
         Ok(true)
     }
 
+    /// Returns the row of a Redis member view with which a proposed row conflicts. The session locks its key.
+    pub(super) fn find_member(&self, row: &[Datum], cx: &mut Context<'_, '_>) -> Result<Option<Vec<Datum>>, Stop> {
+        let (timing, view) = (Timing::before_row(Event::Insert, &[]), &self.plan.schema.tables[0].shape.table);
+        let event = || TriggerEvent { finds_conflict: true, ..self.event(timing, view, None, Some(row.to_vec())) };
+        Ok(if let Answer::Row(found) = cx.ask(|| Request::Triggers(event()))? { found } else { None })
+    }
+
     /// Fires the INSTEAD OF triggers of a view's row. Returns `false` if they skip it. Otherwise the target register has
     /// the row that they returned, or the old row of a deletion.
     pub(super) fn fire_instead(&mut self, row: &mut ViewRow, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {

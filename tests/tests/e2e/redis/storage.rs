@@ -177,18 +177,80 @@ fn packed_members_of_released_versions_open() {
     }
 }
 
-#[test]
-fn an_upsert_into_a_member_view_names_the_remedy() {
+/// Runs upserts into each member relation, and returns their results and those of Redis commands.
+fn upsert_answers(format: u8) -> Vec<String> {
     let (server, port) = start(&[]);
     let (mut redis, mut sql) = (connect(port), server.connect());
-    redis.run("hset h f old");
-    let upsert = "insert into redis.hash (key, field, value) values ('h', 'f', 'new') \
-                  on conflict (key, field) do update set value = excluded.value";
-    let refused = server.psql(&["-c", upsert]);
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("CALL redis.set_format(1)"), "{refused:?}");
-    sql.ok("call redis.set_format(1)");
-    sql.ok(upsert);
-    assert_eq!(redis.run("hget h f"), "new");
+    let long = "x".repeat(2000);
+    redis.run(&format!("hset h f old {long} old; rpush l a; sadd s a; zadd z 1 a; xadd x 1-1 f old"));
+    sql.ok(&format!("call redis.set_format({format}); create view fields as select value, field, key from redis.hash"));
+    let (hash, id) =
+        ("insert into redis.hash as h (key, field, value)", "(select min(encode(id, 'hex')) from redis.stream)");
+    let replace = "on conflict (key, field) do update set value = excluded.value";
+    let statements = [
+        format!("{hash} values ('h', 'f', 'new'), ('h', 'g', 'new') {replace} returning *"),
+        format!("{hash} values ('h', 'f', '1'), ('h', 'n', '2'), ('h', 'n', '3') on conflict do nothing returning *"),
+        format!("{hash} values ('h', 'f', '1') on conflict (field, key) do nothing"),
+        format!("{hash} values ('h', 'f', '1'), ('h', 'f', '2') {replace}"),
+        format!("{hash} values ('h', 'o', '1'), ('h', 'o', '2') {replace}"),
+        format!("{hash} values ('h', 'f', '1'), ('h', 'f', '2') {replace} where excluded.value = '2' returning value"),
+        format!("{hash} values ('h', 'f', '!') on conflict on constraint hash_pkey do update set value = h.value || excluded.value returning h.value"),
+        format!("{hash} select key, field, '?' from redis.hash where long_field is null {replace} || (select count(*)::text::bytea from redis.keys) where h.value <> '2'"),
+        format!("with w as ({hash} values ('h', 'g', 'with') {replace} returning value) table w"),
+        format!("{hash} values ('h', 'g', '') on conflict (key, field) do update set field = 'n'"),
+        format!("{hash} values ('h', 'g', '') on conflict (key, field) do update set field = 'moved' returning *"),
+        format!("{hash} values ('h', 'f', null) on conflict do nothing"),
+        format!("{hash} values ('missing', 'f', '') {replace}"),
+        format!("{hash} values ('s', 'a', '') on conflict do nothing"),
+        format!("{hash} values ('h', 'f', '') on conflict (key) do nothing"),
+        format!("insert into redis.hash values ('h', redis.indexed('{long}'), '{long}', 'new') {replace} returning length(long_field), value"),
+        format!("insert into fields values ('view', 'n', 'h') {replace} returning *"),
+        "insert into redis.list select key, position + n, 'b' from redis.list, generate_series(0, 1) n
+            on conflict (key, position) do update set value = list.value || excluded.value returning value".to_owned(),
+        "insert into redis.set (key, member) values ('s', 'a'), ('s', 'b') on conflict (key, member) do nothing returning member".to_owned(),
+        "insert into redis.zset (key, member, score) values ('z', 'a', 2), ('z', 'b', 2)
+            on conflict (key, member) do update set score = zset.score + excluded.score returning member, score".to_owned(),
+        format!("insert into redis.stream values ('x', decode({id}, 'hex'), '{{f,new}}') on conflict (key, id) do update set fields = excluded.fields"),
+    ];
+    let mut answer = |statement: &String| match sql.query(statement) {
+        Ok(result) => format!("{statement:.150}: {} {}", result.tag, result.text()),
+        Err(failure) => format!("{statement:.150}: {}", failure.code),
+    };
+    let mut answers: Vec<String> = statements.iter().map(&mut answer).collect();
+    assert_eq!(redis.run(&format!("hget h {long}")), "new");
+    let commands =
+        ["hmget h f g n o moved", "hlen h", "lrange l 0 -1", "scard s", "zrange z 0 -1 withscores", "xrange x - +"];
+    answers.extend(commands.map(|command| redis.run(command)));
+    answers
+}
+
+#[test]
+fn upserts_into_member_views_answer_as_those_into_tables() {
+    for (views, tables) in upsert_answers(2).into_iter().zip(upsert_answers(1)) {
+        println!("{tables}");
+        assert_eq!(views, tables);
+    }
+}
+
+#[test]
+fn concurrent_upserts_into_a_member_view_lose_no_update() {
+    let (server, port) = start(&[]);
+    let mut redis = connect(port);
+    redis.run("zadd z 0 first");
+    std::thread::scope(|scope| {
+        for mut sql in [server.connect(), server.connect(), server.connect()] {
+            scope.spawn(move || {
+                sql.ok("set default_transaction_isolation = 'read committed'");
+                for member in 0..30 {
+                    sql.ok(&format!(
+                        "insert into redis.zset (key, member, score) values ('z', '{member}', 1)
+                        on conflict (key, member) do update set score = zset.score + 1"
+                    ));
+                }
+            });
+        }
+    });
+    assert_eq!(redis.run("zcount z 3 3"), "30");
 }
 
 #[test]

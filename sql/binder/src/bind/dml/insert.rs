@@ -1,8 +1,10 @@
 //! INSERT.
 
+use std::sync::Arc;
+
 use cairn_sql_catalog::acl::Privileges;
 use cairn_sql_catalog::redis_keyspace::is_member_view;
-use cairn_sql_catalog::schema::{Identity, Oid, Table};
+use cairn_sql_catalog::schema::{Identity, Oid, Table, TableKey};
 use cairn_sql_types::{Datum, SqlError, SqlState};
 
 use super::indirection::{Assignments, bind_assigned_value, insert_part, insert_parts_of_query};
@@ -58,8 +60,8 @@ fn bind_insert_in_level(binder: &mut Binder<'_>, syntax: &ast::Insert) -> Result
     let scope = written.scope(binder, alias.as_ref())?;
     let mut on_conflict = match &syntax.on_conflict {
         Some(conflict) => {
-            let bound = bind_on_conflict(binder, conflict, &written.names, &scope);
-            Some(bound.map_err(|error| with_member_view_hint(binder, &table, error))?)
+            let target = conflict_target(binder, &table, &written.names);
+            Some(bind_on_conflict(binder, conflict, &target, &scope)?)
         }
         None => None,
     };
@@ -88,14 +90,13 @@ fn bind_insert_in_level(binder: &mut Binder<'_>, syntax: &ast::Insert) -> Result
     Ok(insert)
 }
 
-/// Names the remedy if ON CONFLICT finds no index because its target is a view of Redis members.
-fn with_member_view_hint(binder: &Binder<'_>, target: &Table, error: SqlError) -> SqlError {
-    let view = binder.catalog.view(target.oid).filter(|view| is_member_view(binder.catalog, view));
-    match view.and_then(|view| binder.catalog.schema_by_oid(view.schema)) {
-        Some(schema) if error.state() == SqlState::INVALID_COLUMN_REFERENCE => error
-            .hint(format!("ON CONFLICT needs member tables. Run CALL {}.set_format(1) to create them.", schema.name)),
-        _ => error,
+/// Returns the target as ON CONFLICT sees it. A view of Redis members has the primary key of the table that it replaces.
+fn conflict_target(binder: &Binder<'_>, table: &Table, names: &Arc<Table>) -> Arc<Table> {
+    if !binder.catalog.view(table.oid).is_some_and(|view| is_member_view(binder.catalog, view)) {
+        return names.clone();
     }
+    let key = TableKey::Primary { oid: table.oid, name: format!("{}_pkey", table.name).into(), columns: vec![0, 1] };
+    Arc::new(Table { key, ..Table::clone(names) })
 }
 
 /// Returns the plain key columns of an index, which may be that of the primary key.
