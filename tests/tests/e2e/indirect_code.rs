@@ -81,6 +81,57 @@ fn internal_settings_and_tables_are_closed_to_clients() {
 }
 
 #[test]
+fn names_that_are_resolved_at_run_time_need_usage_on_their_schema() {
+    let server = Server::start(&[]);
+    let (mut admin, mut ann) = sessions(&server);
+    admin.ok("create schema shut; create type shut.mood as enum ('a'); create table shut.t (n int);
+        create collation shut.c from \"C\"; create function shut.f() returns int return 1;
+        create function public.g(shut.mood) returns int return 1;
+        create table stored (s text collate shut.c default 'a' check (s collate shut.c > ''), r regclass default 'shut.t');
+        create index on stored (lower(s) collate shut.c);
+        create view shown as select s collate shut.c, '{shut.t}'::regclass[] as list from stored order by 1;
+        create table names (r regclass); grant all on stored, shown, names to ann");
+    let statements = [
+        "select to_regclass('shut.t')",
+        "select to_regclass('shut.missing')",
+        "select to_regclass(' \"shut\" . t')",
+        "select to_regtype('shut.mood[]')",
+        "select to_regproc('shut.f')",
+        "select to_regprocedure('public.g(shut.mood)')",
+        "select to_regcollation('shut.c')",
+        "select name::regclass from concat('shut', '.t') name",
+        "select name::regtype from concat('shut', '.mood') name",
+        "select count(to_regclass('shut.t' || left('', n))) from generate_series(1, 50000) n",
+        "select '{shut.t}'::regclass[]",
+        "select 'shut.c'::regcollation",
+        "select 'a' collate shut.c",
+        "create temp table c (s text collate shut.c); drop table c",
+    ];
+    for statement in statements {
+        assert_eq!(ann.err(statement), "42501", "{statement}");
+    }
+    assert_eq!(ann.run_copy("copy names from stdin", Some("shut.t\n")).1.map(|it| it.code).as_deref(), Some("42501"));
+    // The names in definitions were resolved by their author.
+    assert_eq!(ann.ok("insert into stored default values; table shown").text(), "a,{shut.t}");
+    admin.ok("grant usage on schema shut to ann");
+    for statement in statements {
+        ann.ok(statement);
+    }
+}
+
+#[test]
+fn row_types_and_array_types_have_the_owner_of_their_object() {
+    let server = Server::start(&[]);
+    let (mut admin, mut ann) = sessions(&server);
+    ann.ok("create table typed_t (); create view typed_v as select; create type typed_e as enum ()");
+    let owners =
+        "select typowner::regrole, count(*) from pg_type where typname like '%typed\\_%' group by 1 order by 2";
+    assert_eq!(admin.ok(owners).text(), "ann,6");
+    admin.ok("alter table typed_t owner to postgres");
+    assert_eq!(admin.ok(owners).text(), "postgres,2;ann,4");
+}
+
+#[test]
 fn names_in_closed_schemas_and_secret_views_are_denied() {
     let server = Server::start(&[]);
     let (mut admin, mut ann) = sessions(&server);

@@ -365,8 +365,9 @@ pub(super) fn check_schema(binder: &Binder<'_>, schema: Oid, wanted: Privileges)
 }
 
 /// The types whose input is the name of an object in a schema.
-const NAME_TYPES: [TypeId; 8] = [
+const NAME_TYPES: [TypeId; 9] = [
     TypeId::REGCLASS,
+    TypeId::REGCOLLATION,
     TypeId::REGCONFIG,
     TypeId::REGDICTIONARY,
     TypeId::REGOPER,

@@ -6,6 +6,7 @@ use cairn_sql_types::user::UserKind;
 use cairn_sql_types::{SqlError, SqlState, TypeId, aggregates, guard, io, type_name};
 
 use super::{Facts, signatures};
+use crate::acl::{Kind, Privileges};
 use crate::object::estimators;
 use crate::schema::{Oid, Relation};
 use crate::snapshot::Catalog;
@@ -78,6 +79,9 @@ pub fn reg_in(catalog: &Catalog, facts: &Facts, ty: TypeId, name: &str) -> Resul
     if name.trim() == "-" {
         return Ok(0);
     }
+    if !facts.identity.superuser && !matches!(ty, TypeId::REGNAMESPACE | TypeId::REGROLE) {
+        check_usage(catalog, facts, name)?;
+    }
     if !matches!(ty, TypeId::REGCLASS | TypeId::REGNAMESPACE | TypeId::REGROLE) {
         check_schema(catalog, name)?;
     }
@@ -136,6 +140,31 @@ pub fn reg_in(catalog: &Catalog, facts: &Facts, ty: TypeId, name: &str) -> Resul
         TypeId::REGPROC => find_function(parts.last().map_or("", String::as_str), name),
         _ => signatures::find(catalog, facts, ty, name),
     }
+}
+
+/// Requires USAGE on the schemas that qualify a name and the types of its arguments.
+fn check_usage(catalog: &Catalog, facts: &Facts, text: &str) -> Result<(), SqlError> {
+    // The stored triggers of every Redis keyspace look for this table, whichever keyspaces their user may use.
+    if text == "redis.settings" {
+        return Ok(());
+    }
+    let (mut is_quoted, mut start) = (false, 0);
+    for (at, character) in text.char_indices() {
+        is_quoted ^= character == '"';
+        if is_quoted || !matches!(character, '.' | '(' | ',') {
+            continue;
+        }
+        if character == '.'
+            && let Ok([name]) = split_name(&text[start..at]).as_deref()
+            && let Some(schema) = catalog.schema(name)
+            && !catalog.may(&facts.identity, Kind::Schema, schema.oid, Privileges::USAGE)
+        {
+            let message = format!("permission denied for schema {name}");
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+        }
+        start = at + 1;
+    }
+    Ok(())
 }
 
 /// Looks up a user-defined function by its name or its signature.

@@ -26,8 +26,9 @@ pub(super) fn types(catalog: &Catalog, facts: &Facts, rows: &mut Vec<Vec<Datum>>
         TypeId::user(UserKind::Composite, oid.0).map(|id| (id, schema, name))
     });
     for (id, schema, name) in row_types {
-        rows.push(named(type_row(id), &name, schema).set("typrelid", relation_of(id)).done());
-        rows.push(array_row(catalog, id, type_row(array_of(id)), &name, schema));
+        let owned = |ty: TypeId| type_row(ty).set("typowner", catalog.owner(class::RELATION, relation_of(id)));
+        rows.push(named(owned(id), &name, schema).set("typrelid", relation_of(id)).done());
+        rows.push(array_row(catalog, id, owned(array_of(id)), &name, schema));
     }
     for ty in listed_types(catalog) {
         let schema = Oid(ty.schema);
@@ -41,7 +42,8 @@ pub(super) fn types(catalog: &Catalog, facts: &Facts, rows: &mut Vec<Vec<Datum>>
         rows.push(named(row, &ty.name, schema).done());
         let like = ty.domain().map_or(ty.id, |domain| domain.base.id);
         // A domain over an array also has an array type, which takes its properties from `text[]`.
-        let array = like.array().or_else(|| TypeId::TEXT.array()).map(type_row);
+        let array = like.array().or_else(|| TypeId::TEXT.array());
+        let array = array.map(|array| type_row(array).set("typowner", Oid(entry.owner)));
         rows.extend(array.map(|array| array_row(catalog, ty.id, array, &ty.name, schema)));
     }
 }

@@ -142,17 +142,6 @@ fn prepare_with_literals(backend: &mut Backend, lifted: &Parameterized) -> Optio
     let prepared = prepare_parameterized(backend, lifted).ok()?;
     let literals = lifted.literals.iter().zip(prepared.params());
     let _owner = InputScope::for_parameters(backend, &prepared).ok()?;
-    for (literal, _) in literals.clone().filter(|(_, ty)| Binder::is_name_type(ty.id)) {
-        backend
-            .with_fold_context(|context| match literal.to_datum(context, TypeId::TEXT.into())? {
-                Datum::Text(name) if name.contains('.') => {
-                    Binder::new(&backend.catalog(), &backend.bind_settings(), context, Vec::new())
-                        .check_named_schema(&name)
-                }
-                _ => Ok(()),
-            })
-            .ok()?;
-    }
     let params =
         backend.with_eval_context(|context| literals.map(|(literal, ty)| literal.to_datum(context, *ty)).collect());
     Some(ParameterizedStatement { prepared: prepared.clone(), params: params.ok()? })

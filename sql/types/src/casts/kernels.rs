@@ -69,11 +69,12 @@ pub(crate) fn text_to_char(text: &str) -> String {
 }
 
 /// Looks up an object's OID for the `to_reg*` functions. Returns `None` if it does not exist, but fails (42602 or
-/// 42601) if the name is malformed.
+/// 42601) if the name is malformed, and with 42501 if the user may not look into its schema.
 fn found(context: &EvalContext<'_>, ty: TypeId, name: &str) -> Result<Option<Oid>, SqlError> {
+    const REPORTED: [SqlState; 3] = [SqlState::INVALID_NAME, SqlState::SYNTAX_ERROR, SqlState::INSUFFICIENT_PRIVILEGE];
     match context.host.reg_in(ty, name) {
         Ok(oid) => Ok(Some(Oid(oid))),
-        Err(error) if [SqlState::INVALID_NAME, SqlState::SYNTAX_ERROR].contains(&error.state()) => Err(error),
+        Err(error) if REPORTED.contains(&error.state()) => Err(error),
         Err(_) => Ok(None),
     }
 }

@@ -1,5 +1,6 @@
 //! Type coercion: implicit, assignment and explicit. PostgreSQL's counterpart is `parse_coerce.c`.
 
+use cairn_sql_catalog::catalog_context;
 use cairn_sql_types::kernel::CastContext;
 use cairn_sql_types::resolve::{Coercion, cannot_cast, coercion, common_type, length_needed};
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
@@ -166,7 +167,17 @@ fn read_literal(binder: &mut Binder<'_>, text: &std::sync::Arc<str>, to: Type, p
     if Binder::is_name_type(to.id) && !binder.is_stored_text() {
         binder.check_named_schema(text).map_err(|error| error.at(pos + 1))?;
     }
-    let value = input_value(binder.context, text, to).map_err(|error| error.at(pos + 1))?;
+    let value = match input_value(binder.context, text, to) {
+        // The input function checks the current user, who need not be the role whose privileges apply to this text.
+        Err(error)
+            if error.state() == SqlState::INSUFFICIENT_PRIVILEGE
+                && (Binder::is_name_type(to.id) || binder.is_stored_text()) =>
+        {
+            catalog_context::with(binder.catalog, |context| input_value(context, text, to))
+        }
+        value => value,
+    };
+    let value = value.map_err(|error| error.at(pos + 1))?;
     rewrite_literal(binder, text, pos, &value, to);
     Ok(Expr::Const(value, plain))
 }

@@ -8,11 +8,13 @@
 //! collations are an error only where an operation needs a collation. A query's output columns have implicit
 //! collations, which their types carry ([`Said`](cairn_sql_types::ty::Said)).
 
+use cairn_sql_catalog::acl::Privileges;
 use cairn_sql_catalog::collation::{DEFAULT, parse_stored_name};
 use cairn_sql_types::info::TypeInfo;
 use cairn_sql_types::ty::Collated;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId};
 
+use crate::bind::access::check_schema;
 use crate::bind::namespace::find_schema;
 use crate::bind::{Binder, Clause, error_at, type_name};
 use crate::tree::{Body, Expr, Query, RelId};
@@ -179,6 +181,9 @@ pub(crate) fn resolve_collation(binder: &mut Binder<'_>, name: &[Name]) -> Resul
                 let message = format!("schema \"{}\" does not exist", schema.text);
                 SqlError::new(SqlState::INVALID_SCHEMA_NAME, message)
             })?;
+            if !binder.is_stored_text() {
+                check_schema(binder, found, Privileges::USAGE)?;
+            }
             binder.catalog.collation_named(found, &last.text)
         }
         [] => None,
