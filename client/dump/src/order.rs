@@ -61,17 +61,25 @@ fn mentions(text: &str, depth: usize) -> Vec<Mention> {
 pub(crate) struct Definitions<'a> {
     entries: &'a [Entry],
     by_name: HashMap<String, Vec<(Option<String>, usize)>>,
+    /// The entries that add a validated constraint, by the name of their domain.
+    domain_constraints: HashMap<&'a str, Vec<usize>>,
 }
 
 impl<'a> Definitions<'a> {
     pub(crate) fn new(entries: &'a [Entry]) -> Self {
         let mut by_name = HashMap::<_, Vec<_>>::new();
+        let mut domain_constraints = HashMap::<_, Vec<_>>::new();
         for (at, entry) in entries.iter().enumerate() {
+            if let Some(domain) = entry.parent.as_deref().filter(|_| entry.stage == Stage::Types)
+                && entry.sql.starts_with(&format!("ALTER DOMAIN {domain} ADD CONSTRAINT"))
+            {
+                domain_constraints.entry(domain).or_default().push(at);
+            }
             for Mention { schema, name, .. } in mentions(entry.name.as_deref().unwrap_or_default(), 0) {
                 by_name.entry(name).or_default().push((schema, at));
             }
         }
-        Self { entries, by_name }
+        Self { entries, by_name, domain_constraints }
     }
 
     fn find(&self, mention: &Mention) -> Vec<usize> {
@@ -105,6 +113,14 @@ impl<'a> Definitions<'a> {
         }
         for parent in mentions(entry.parent.as_deref().unwrap_or_default(), 0) {
             found.extend(self.find(&parent).into_iter().filter(|at| !self.is_routine(*at)).map(|at| (at, true)));
+        }
+        // A domain cannot get a constraint once a table stores it inside a composite value.
+        if entry.name.is_some() && !self.is_routine(at) && self.entries[at].placeholder.is_none() {
+            let used = found.keys().filter(|needed| **needed != at && !self.is_routine(**needed));
+            let domains = used.filter_map(|needed| self.domain_constraints.get(self.entries[*needed].name.as_deref()?));
+            for constraint in domains.flatten().copied().collect::<Vec<usize>>() {
+                found.entry(constraint).or_default();
+            }
         }
         // Only the parsed body of a view or a routine needs the object itself to exist.
         found.retain(|needed, is_hard| *needed != at || *is_hard && entry.placeholder.is_some());

@@ -36,6 +36,19 @@ fn objects_that_depend_on_each_other() {
 }
 
 #[test]
+fn a_domain_check_that_mentions_the_table_that_stores_the_domain() {
+    let setup = "create function is_short(item text) returns bool language sql immutable as 'select length(item) < 3';
+        create function is_known(oid) returns bool language sql as 'select true';
+        create domain code as text check (is_short(value)); create domain subcode as code;
+        create domain source as oid check (is_known(value));
+        create type pair as (a subcode[], b source); create table part (c code);
+        create table item (p pair, q part); insert into item values (('{ab}', 1), row('c'));
+        create or replace function is_known(oid) returns bool language sql as $$ select $1 <> 'public.item'::regclass $$";
+    let query = "select *, (select count(*) from pg_constraint where contypid <> 0 and convalidated and oid >= 16384) from item";
+    assert_survives(setup, query, "({ab},1)|(c)|2");
+}
+
+#[test]
 fn rows_that_their_constraints_would_now_refuse() {
     let setup = "create domain future as timestamptz check (value >= now()); create type pair as (at future);
         create table parent (id int primary key);
