@@ -63,3 +63,16 @@ reset enable_indexscan;
 reset enable_bitmapscan;
 select count(*), count(b.id) from attr a left join attr b on b.id = a.val::int where a.id < 9 and a.kind = 'int';
 select count(*), count(b.id) from attr b right join attr a on b.id = a.val::int where a.kind = 'int';
+-- A condition outside a CTE guards its join, as it does outside a subquery.
+with m as (select id, j, key from doc left join lateral jsonb_each(j) e on true) select count(key) from m where jsonb_typeof(j) = 'object';
+with m as (select id, key from doc left join lateral (select key from jsonb_each(j) limit 1) e on true) select count(key) from m where id % 2 = 0;
+with m as (table first_members), n as (select * from m where id > 9) select count(key) from n where id % 2 = 0;
+with m as (table first_members) select count(key) from (select id + 1 as odd, key from m) x where odd % 2 = 1;
+with m as not materialized (table first_members) select count(*) from m a, m b where a.id = 2 and b.id % 4 = 0;
+with m as (table first_members) select count(key), count(n) from m left join d on d.n = m.id where id % 2 = 0;
+with m as (table first_members) select count(key) from m join d on d.n = m.id and m.id % 2 = 0;
+with m as (table first_members) select (select count(key) from m where id % 2 = 0);
+select count(key) from (with m as (table first_members) table m) x where id % 2 = 0;
+with m as (select a.kind, b.id from attr a left join attr b on b.id = a.val::int) select count(id) from m where kind = 'int';
+with m as materialized (table first_members) select count(key) from m where id % 2 = 0;
+with m as (select id, key from doc left join jsonb_each(j) on true where id % 2 = 0) select count(*) from m a, m b where a.id = 2 and b.id > 2;

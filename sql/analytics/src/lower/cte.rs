@@ -82,6 +82,15 @@ impl Lowerer {
         dependent.flat_map(|item| outer_columns(item.domain.as_ref())).any(|(own, _)| own == rel)
     }
 
+    /// Returns an uncorrelated CTE if each reference may compute its own rows.
+    pub(super) fn inlined_cte(&self, id: CteId) -> Option<Arc<Cte>> {
+        let cte = &self.ctes.iter().rfind(|item| item.cte.id == id && item.materialized.is_none())?.cte;
+        let is_inlined = !cte.materialized.unwrap_or(cte.references > 1) && !cte.recursive && cte.outer.is_empty();
+        let is_repeatable =
+            || self.working.is_empty() && !cte.query.any_expr(&mut |expr| super::scope::is_volatile(expr));
+        (is_inlined && is_repeatable()).then(|| cte.clone())
+    }
+
     /// Plans a reference to an uncorrelated CTE.
     pub(super) fn cte(&mut self, rel: RelId, id: CteId) -> Result<Plan, SqlError> {
         let rows = self.item_rows(id)?;

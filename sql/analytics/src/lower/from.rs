@@ -60,7 +60,7 @@ impl Lowerer {
             let needs: FxHashSet<RelId> = used(item).into_iter().filter(|rel| !own.contains(rel)).collect();
             match needs.is_empty() {
                 true => {
-                    let guards = [take_guards(item, &mut open), take_guards(item, &mut late)].concat();
+                    let guards = self.take_guards(item, [&mut open, &mut late]);
                     units.push(self.unit(item, own, &open, guards)?);
                 }
                 false => waiting.push(Waiting { item, needs, rels: own }),
@@ -81,6 +81,11 @@ impl Lowerer {
         let (volatile, late): (Vec<Tree>, Vec<Tree>) = late.into_iter().partition(|condition| !has_subquery(condition));
         self.filters(&mut unit.plan, &volatile)?;
         Ok((unit.plan, late))
+    }
+
+    /// Takes the [guards](take_guards) of an item from both lists of conditions.
+    pub(super) fn take_guards(&self, item: &FromItem, lists: [&mut Vec<Tree>; 2]) -> Vec<Tree> {
+        lists.map(|conditions| take_guards(item, conditions, &|id| self.inlined_cte(id))).concat()
     }
 
     /// Plans an item that does not refer to other items. It applies none of `open`, but may copy them. `guards`
@@ -124,10 +129,16 @@ impl Lowerer {
                 (self.leaf(source, *rel, &columns)?, rows)
             }
             FromItem::Subquery { rel, subquery, .. } => {
-                let guarded = with_guards(&subquery.query, *rel, open);
+                let guarded = with_guards(&subquery.query, *rel, open, &|id| self.inlined_cte(id));
                 (self.derived(*rel, guarded.as_ref().unwrap_or(&subquery.query))?, UNKNOWN_ROWS)
             }
-            FromItem::Cte { rel, cte, .. } => (self.cte(*rel, *cte)?, UNKNOWN_ROWS),
+            FromItem::Cte { rel, cte, .. } => {
+                let inlined = |id| self.inlined_cte(id);
+                match inlined(*cte).and_then(|own| with_guards(&own.query, *rel, open, &inlined)) {
+                    Some(guarded) => (self.derived(*rel, &guarded)?, UNKNOWN_ROWS),
+                    None => (self.cte(*rel, *cte)?, UNKNOWN_ROWS),
+                }
+            }
             FromItem::Function { rel, calls, columns, ordinality, .. } => {
                 (self.function(one_row(), *rel, calls, columns, *ordinality)?, 100)
             }
@@ -247,7 +258,7 @@ impl Lowerer {
             let needs: FxHashSet<RelId> = used(item).into_iter().filter(|rel| !own.contains(rel)).collect();
             match needs.is_empty() {
                 true => {
-                    let guards = [take_guards(item, &mut conditions), take_guards(item, &mut late)].concat();
+                    let guards = self.take_guards(item, [&mut conditions, &mut late]);
                     units.push(self.unit(item, own, &conditions, guards)?);
                 }
                 false => waiting.push(Waiting { item, needs, rels: own }),

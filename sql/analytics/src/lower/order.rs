@@ -20,7 +20,6 @@ use rustc_hash::FxHashSet;
 use super::Lowerer;
 use super::build::{has_subquery, one_row, rels};
 use super::one_of::OneOf;
-use super::outer::take_guards;
 use super::scope::{Plan, is_volatile};
 
 /// Assumed number of distinct values in a column.
@@ -90,7 +89,7 @@ impl Lowerer {
                 (Some((a, b)), _) => self.join_pair(&mut units, (a, b), open)?,
                 (None, Some((unit, item))) => {
                     let (mut unit, waiting) = (units.remove(unit), waiting.remove(item));
-                    let guards = [take_guards(waiting.item, open), take_guards(waiting.item, late)].concat();
+                    let guards = self.take_guards(waiting.item, [&mut *open, &mut *late]);
                     unit.plan = self.dependent(unit.plan, waiting.item, guards)?;
                     unit.rels.extend(waiting.rels);
                     unit.rows = unit.rows.saturating_mul(ROWS_PER_ROW);

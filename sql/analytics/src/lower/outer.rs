@@ -5,7 +5,9 @@
 //! (a LEFT JOIN b ON p) JOIN c ON a.x = c.x  =  (a JOIN c ON a.x = c.x) LEFT JOIN b ON p  c may filter a first
 //! ```
 
-use cairn_sql_binder::tree::{Body, Distinct, Expr as Tree, FromItem, JoinKind, Query, RelId, Target};
+use std::sync::Arc;
+
+use cairn_sql_binder::tree::{Body, Cte, CteId, Distinct, Expr as Tree, FromItem, JoinKind, Query, RelId, Target};
 use cairn_sql_types::SqlError;
 use rustc_hash::FxHashSet;
 
@@ -14,6 +16,9 @@ use super::condition::conjuncts;
 use super::from::{defined, flatten, used};
 use super::scope::is_volatile;
 use crate::context::Run;
+
+/// Finds a CTE in scope, if each reference to it is planned like a subquery.
+pub(super) type InlinedCte<'a> = &'a dyn Fn(CteId) -> Option<Arc<Cte>>;
 
 /// A LEFT JOIN that is applied after the inner joins.
 pub(super) struct Late<'a> {
@@ -61,13 +66,13 @@ pub(super) fn postpone<'a>(items: &mut Vec<&'a FromItem>, conditions: &mut Vec<T
 
 /// Takes the conditions that read only the preserved side of an outer join, if the join can fail for the rows that they
 /// reject. They must filter that side first.
-pub(super) fn take_guards(item: &FromItem, conditions: &mut Vec<Tree>) -> Vec<Tree> {
+pub(super) fn take_guards(item: &FromItem, conditions: &mut Vec<Tree>, inlined: InlinedCte<'_>) -> Vec<Tree> {
     let preserved = match item {
         FromItem::Join { kind: JoinKind::Left, left, .. } => left,
         FromItem::Join { kind: JoinKind::Right, right, .. } => right,
         _ => return Vec::new(),
     };
-    let (mut own, can_fail) = (FxHashSet::default(), has_fallible_join(item));
+    let (mut own, can_fail) = (FxHashSet::default(), has_fallible_join(item, inlined));
     defined(preserved, &mut own);
     let is_guard = |condition: &mut Tree| {
         let used = rels(condition);
@@ -77,23 +82,29 @@ pub(super) fn take_guards(item: &FromItem, conditions: &mut Vec<Tree>) -> Vec<Tr
 }
 
 /// Returns whether an item has an outer join that computes something from the rows of one side.
-fn has_fallible_join(item: &FromItem) -> bool {
+fn has_fallible_join(item: &FromItem, inlined: InlinedCte<'_>) -> bool {
     let (mut is_outer, mut can_fail, mut is_nested) = (false, false, false);
     item.walk(&mut |part| {
         is_outer |= matches!(part, FromItem::Join { kind: JoinKind::Left | JoinKind::Right, .. });
         can_fail |= !part.outer_columns().is_empty() || part.exprs().iter().any(Tree::can_fail);
-        if let FromItem::Subquery { subquery, .. } = part
-            && let Body::Select(select) = &subquery.query.body
-        {
-            is_nested |= select.from.iter().any(has_fallible_join);
-        }
+        is_nested |= match part {
+            FromItem::Subquery { subquery, .. } => reads_fallible_join(&subquery.query, inlined),
+            FromItem::Cte { cte, .. } => inlined(*cte).is_some_and(|cte| reads_fallible_join(&cte.query, inlined)),
+            _ => false,
+        };
     });
     is_outer && can_fail || is_nested
 }
 
-/// Copies the conditions on a view or subquery into its WHERE, if it has a join that they may guard. The optimizer
+fn reads_fallible_join(query: &Query, inlined: InlinedCte<'_>) -> bool {
+    let own = |id: CteId| query.with.iter().find(|cte| cte.id == id && !cte.recursive).cloned().map(Arc::new);
+    let inlined = |id: CteId| own(id).or_else(|| inlined(id));
+    matches!(&query.body, Body::Select(select) if select.from.iter().any(|item| has_fallible_join(item, &inlined)))
+}
+
+/// Copies the conditions on a view, subquery or CTE into its WHERE, if it has a join that they may guard. The optimizer
 /// would move them too late: by then, the rows of the preserved side have been shared with the other side.
-pub(super) fn with_guards(query: &Query, rel: RelId, conditions: &[Tree]) -> Option<Query> {
+pub(super) fn with_guards(query: &Query, rel: RelId, conditions: &[Tree], inlined: InlinedCte<'_>) -> Option<Query> {
     let Body::Select(select) = &query.body else { return None };
     let is_plain = query.limit.is_none()
         && query.offset.is_none()
@@ -101,7 +112,7 @@ pub(super) fn with_guards(query: &Query, rel: RelId, conditions: &[Tree]) -> Opt
         && select.grouping.is_none()
         && select.windows.is_empty()
         && select.distinct == Distinct::No;
-    if !is_plain || !select.from.iter().any(has_fallible_join) {
+    if !is_plain || !reads_fallible_join(query, inlined) {
         return None;
     }
     let mut select = select.clone();
