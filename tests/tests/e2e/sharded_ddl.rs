@@ -219,6 +219,26 @@ fn intarray_of_another_database_does_not_replace_operators() {
 }
 
 #[test]
+fn a_shared_replica_set_drops_an_extension_with_its_last_user() {
+    let tiers = Tiers::start(&[]);
+    let neighbour = Server::start(&[&format!("cluster.tiers={}", tiers.known[0])]);
+    let (mut ours, mut theirs) = (tiers.coordinator.connect(), neighbour.connect());
+    let extensions = "select string_agg(extname, ' ' order by extname) from pg_extension where extname <> 'plpgsql'";
+    let installed = || tiers.connect_directly(0).ok(extensions).text();
+    theirs.ok("create extension hstore; create table u (id int primary key, h hstore) in tier cold");
+    ours.ok("create extension hstore; create extension citext; create extension \"uuid-ossp\";
+        create table t (id int primary key, h hstore, c citext) in tier cold; create extension earthdistance cascade");
+    assert_eq!(installed(), "citext cube earthdistance hstore uuid-ossp");
+    ours.ok("drop extension hstore, citext, \"uuid-ossp\", cube, earthdistance cascade");
+    eventually(30, "only the neighbour's extension is left", || installed() == "hstore");
+    assert_eq!(theirs.ok("insert into u values (1, 'a=>b') returning h -> 'a'").value(), "b");
+    theirs.ok("drop extension hstore cascade");
+    eventually(30, "the shard drops the extension", || installed() == "null");
+    ours.ok("create extension citext; alter table t add c citext; insert into t values (1, 'A')");
+    assert_eq!(ours.ok("select id from t where c = 'a'").value(), "1");
+}
+
+#[test]
 fn a_schema_is_not_renamed_under_the_first_distributed_table() {
     let mut cluster = crate::tier_changes::alone();
     let [mut a, mut b] = sessions(|| cluster.connect(0));

@@ -126,26 +126,25 @@ impl RemoteSchema<'_> {
                 literal(&format!("ALTER EXTENSION {} SET SCHEMA {schema}", quote_ident(&extension.name)))
             );
             commands.push(format!("DO {}", literal(&block)));
-            commands.extend((&*extension.name == "intarray").then(|| register_intarray(&schema, mark)));
+            commands.push(register_extension(&extension.name, &schema, mark));
         }
         commands
     }
 
-    /// Builds the command that drops `intarray` if the coordinator lacks it. Other leftover extensions do no harm, but
-    /// its operators replace built-in ones in the functions of indexes. It stays while its comment lists another
-    /// cluster. Without a list, the tables of any other cluster keep it.
+    /// Builds the command that drops `intarray` if the coordinator lacks it. Any leftover one must go, because its
+    /// operators replace built-in ones in the functions of indexes.
     #[doc(hidden)]
     pub fn drop_leftover_operators(self, mark: &str) -> Option<String> {
-        let block = format!(
-            "DECLARE users text := replace({INTARRAY_COMMENT}, ' ' || {0}, ''); \
-             BEGIN IF EXISTS (SELECT FROM pg_extension WHERE extname = 'intarray') THEN \
-             IF users = '{USED_BY}' OR NOT EXISTS (SELECT FROM pg_class WHERE relkind = 'r' AND oid >= 16384 \
-             AND obj_description(oid, 'pg_class') <> {0}) THEN DROP EXTENSION intarray; \
-             ELSIF users <> {INTARRAY_COMMENT} THEN EXECUTE format('COMMENT ON EXTENSION intarray IS %L', users); \
-             END IF; END IF; EXCEPTION WHEN dependent_objects_still_exist THEN NULL; END",
-            literal(mark)
-        );
-        self.catalog.extension("intarray").is_none().then(|| format!("DO {}", literal(&block)))
+        self.catalog.extension("intarray").is_none().then(|| release_extension("intarray", mark))
+    }
+
+    /// Builds the commands that give up the extensions that the coordinator has dropped, each before those it requires.
+    #[doc(hidden)]
+    pub fn dropped_extensions(self, before: Self, mark: &str) -> Vec<String> {
+        let mut gone = Vec::from_iter(before.catalog.extensions());
+        gone.retain(|own| &*own.name != "plpgsql" && self.catalog.extension(&own.name).is_none());
+        gone.sort_by_key(|own| std::cmp::Reverse(own.oid));
+        gone.into_iter().map(|own| release_extension(&own.name, mark)).collect()
     }
 
     /// Builds the commands that create all missing extensions and user-defined collations.
@@ -411,21 +410,40 @@ fn ids(types: &[Arc<UserType>]) -> BTreeSet<TypeId> {
     types.iter().map(|ty| ty.id).collect()
 }
 
-/// The start of the comment on a shard's `intarray`. The ids of the clusters that have the extension follow.
+/// The start of the comment on a shard's extension. The ids of the clusters that have the extension follow.
 const USED_BY: &str = "used by";
-const INTARRAY_COMMENT: &str =
-    "(SELECT obj_description(oid, 'pg_extension') FROM pg_extension WHERE extname = 'intarray')";
 
-/// Builds the command that creates `intarray` and adds a cluster to its users. The users of an extension that an
+fn extension_comment(name: &str) -> String {
+    format!("(SELECT obj_description(oid, 'pg_extension') FROM pg_extension WHERE extname = {})", literal(name))
+}
+
+/// Builds the command that creates an extension and adds a cluster to its users. The users of an extension that an
 /// earlier release or an administrator has created are unknown, so it gets no list.
-fn register_intarray(schema: &str, mark: &str) -> String {
-    let (create, mark) = (literal(&format!("CREATE EXTENSION intarray SCHEMA {schema}")), literal(mark));
+fn register_extension(name: &str, schema: &str, mark: &str) -> String {
+    let create = literal(&format!("CREATE EXTENSION {} SCHEMA {schema}", quote_ident(name)));
+    let (comment, name, mark) = (extension_comment(name), literal(name), literal(mark));
     let block = format!(
-        "DECLARE users text := {INTARRAY_COMMENT}; \
-         BEGIN IF NOT EXISTS (SELECT FROM pg_extension WHERE extname = 'intarray') \
+        "DECLARE users text := {comment}; \
+         BEGIN IF NOT EXISTS (SELECT FROM pg_extension WHERE extname = {name}) \
          THEN EXECUTE {create}; users := '{USED_BY}'; END IF; \
          IF starts_with(users, '{USED_BY}') AND strpos(users, {mark}) = 0 \
-         THEN EXECUTE format('COMMENT ON EXTENSION intarray IS %L', users || ' ' || {mark}); END IF; END"
+         THEN EXECUTE format('COMMENT ON EXTENSION %I IS %L', {name}, users || ' ' || {mark}); END IF; END"
+    );
+    format!("DO {}", literal(&block))
+}
+
+/// Builds the command that removes a cluster from the users of an extension, and drops it with its last user. Without
+/// a list of users, the tables of any other cluster keep it.
+fn release_extension(name: &str, mark: &str) -> String {
+    let (comment, quoted, name, mark) = (extension_comment(name), quote_ident(name), literal(name), literal(mark));
+    let block = format!(
+        "DECLARE users text := replace({comment}, ' ' || {mark}, ''); \
+         BEGIN IF EXISTS (SELECT FROM pg_extension WHERE extname = {name}) THEN \
+         IF users <> {comment} THEN EXECUTE format('COMMENT ON EXTENSION %I IS %L', {name}, users); END IF; \
+         IF users = '{USED_BY}' OR NOT EXISTS (SELECT FROM pg_class WHERE relkind = 'r' AND oid >= 16384 \
+         AND obj_description(oid, 'pg_class') <> {mark}) THEN \
+         BEGIN DROP EXTENSION {quoted}; EXCEPTION WHEN dependent_objects_still_exist THEN NULL; END; \
+         END IF; END IF; END"
     );
     format!("DO {}", literal(&block))
 }

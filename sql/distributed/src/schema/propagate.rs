@@ -284,8 +284,8 @@ pub(super) async fn commands_for(
         let mark = recovery::cluster_id(&backend.core).await?;
         changes.columns.splice(0..0, is.extension_moves(&mark));
     }
-    if catalog.extensions().count() < before.extensions().count() {
-        changes.rules.extend(is.drop_leftover_operators(&recovery::cluster_id(&backend.core).await?));
+    if before.extensions().any(|own| catalog.extension(&own.name).is_none()) {
+        changes.rules.extend(is.dropped_extensions(was, &recovery::cluster_id(&backend.core).await?));
     }
     changes.columns.splice(0..0, free_renamed_table_names(backend, was, is, remade, deadline).await?);
     let (mut types, mut routines) = (is.types_new_since(was, remade), is.routines_new_since(was, remade));
