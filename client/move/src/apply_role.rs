@@ -27,6 +27,10 @@ const OWNER_MAY_APPLY: &str = "has_schema_privilege(c.relowner, c.relnamespace, 
     SELECT bool_and(has_table_privilege(c.relowner, c.oid, privilege))
     FROM unnest(ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE', 'TRUNCATE']) privilege)";
 
+/// Whether policies apply to the owner of the table `c`. The apply worker refuses such a table.
+const RESTRICTS_OWNER: &str = "c.relkind = 'r' AND c.relrowsecurity AND c.relforcerowsecurity
+    AND c.relowner IN (SELECT oid FROM pg_roles WHERE NOT rolsuper AND NOT rolbypassrls)";
+
 /// Returns whether a database applies a subscription as the subscription's owner.
 pub(crate) fn is_needed_by(database: &Database) -> bool {
     !database.is_cairn && sql::major_version(&database.connection) < 16
@@ -68,9 +72,19 @@ fn user_code(database: &mut Database) -> Result<Vec<[String; 4]>> {
     database.rows(&query, &[])
 }
 
-/// Describes the code that no role could run safely on the way back.
+/// Describes the tables and the code for which the way back would have no suitable role.
 pub(crate) fn problems(database: &mut Database) -> Result<Vec<String>> {
-    let code = if is_needed_by(database) { user_code(database)? } else { Vec::new() };
+    if database.is_cairn {
+        return Ok(Vec::new());
+    } else if !is_needed_by(database) {
+        let describe = |table: String| {
+            format!(
+                "table {table} forces row-level security on its owner, as whom PostgreSQL would apply changes after the \
+                 switch: run ALTER TABLE {table} NO FORCE ROW LEVEL SECURITY, or give the owner BYPASSRLS"
+            )
+        };
+        return Ok(database.relations_where(RESTRICTS_OWNER)?.into_iter().map(describe).collect());
+    }
     let describe = |[object, function, role, other]: [String; 4]| {
         format!(
             "{object} calls {function}, which role {role} controls, and after the switch PostgreSQL 15 would run it \
@@ -78,7 +92,7 @@ pub(crate) fn problems(database: &mut Database) -> Result<Vec<String>> {
              privileges, or give {object} and its functions to a superuser"
         )
     };
-    Ok(code.into_iter().filter(|[.., other]| !other.is_empty()).map(describe).collect())
+    Ok(user_code(database)?.into_iter().filter(|[.., other]| !other.is_empty()).map(describe).collect())
 }
 
 /// Takes the superuser's privileges from the subscription, if it would run the code of an ordinary role.

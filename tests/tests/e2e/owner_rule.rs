@@ -394,26 +394,34 @@ const MOVED_TABLES: &str = "create role ann; create schema own authorization ann
     create index on own.t ((n + own.planned())) where n > own.planned();
     create table own.counted (n int primary key); create statistics own.s on (n + own.planned()) from own.counted;
     create table own.empty (); alter table own.empty replica identity full; create index on own.empty (own.planned());
-    insert into own.t values (1, 1); insert into own.counted values (1); insert into own.empty default values;
+    create table own.parts (n int) partition by list ((n + own.planned()));
+    create table own.part partition of own.parts for values in (2, 3); alter table own.part replica identity full;
+    insert into own.parts values (1); insert into own.t values (1, 1); insert into own.counted values (1); insert into own.empty default values;
     alter table own.t enable row level security, force row level security; reset role";
 
 #[test]
 fn postgresql_runs_no_code_as_its_superuser_during_a_move() {
     let (postgres, server) = (Postgres::start(), Server::start(&[]));
-    postgres.connect().ok(MOVED_TABLES);
+    let mut source = postgres.connect();
+    let is_15 = source.ok("select current_setting('server_version_num')::int < 160000").value() == "t";
+    source.ok(MOVED_TABLES);
+    if !is_15 {
+        fails(&mut mover(&postgres, &server, &["--check"]), "there would be no way back");
+        source.ok("alter role ann bypassrls");
+    }
     for phase in [&["--check"][..], &[], &["--switch"]] {
         succeeds(&mut mover(&postgres, &server, phase));
     }
     server.connect().ok("set cairn.run_as_owner = on; insert into own.t values (2, 2), (3, 3);
-        update own.t set d = 4; delete from own.t where n = 1; truncate own.counted");
+        update own.t set d = 4; delete from own.t where n = 1; truncate own.counted; insert into own.parts values (2)");
     let mut source = postgres.connect();
-    if source.ok("select current_setting('server_version_num')::int < 160000").value() == "t" {
+    if is_15 {
         let owner = "select rolsuper from pg_subscription join pg_roles r on r.oid = subowner";
         assert_eq!(source.ok(owner).value(), "f");
         source.ok("set default_transaction_read_only = off; set role ann");
         assert_eq!(source.err("alter table own.t add check (n > 0)"), "25006");
     }
-    assert!(succeeds(&mut mover(&postgres, &server, &["--switch-back"])).contains("3 tables are equal"));
+    assert!(succeeds(&mut mover(&postgres, &server, &["--switch-back"])).contains("4 tables are equal"));
     let mut source = postgres.connect();
     assert_eq!(source.ok("select count(*) from pg_roles where rolname like 'cairn%'").value(), "0");
     source.ok("set role ann; alter table own.t no force row level security");
