@@ -47,11 +47,15 @@ fn read(clock: libc::clockid_t) -> (i64, i64) {
     (now.tv_sec, now.tv_nsec as _)
 }
 
+pub(super) fn system_micros() -> u64 {
+    let (seconds, nanos) = read(libc::CLOCK_REALTIME);
+    // A system date before 1970 is clamped to 1970. Timestamps still increase through their logical counter.
+    u64::try_from(seconds * 1_000_000 + nanos / 1_000).unwrap_or(0)
+}
+
 impl Clock for SystemClock {
     fn wall_micros(&self) -> u64 {
-        let (seconds, nanos) = read(libc::CLOCK_REALTIME);
-        // A system date before 1970 is clamped to 1970. Timestamps still increase through their logical counter.
-        u64::try_from(seconds * 1_000_000 + nanos / 1_000).unwrap_or(0)
+        super::SteadyTime::micros().unwrap_or_else(system_micros)
     }
 
     fn monotonic_nanos(&self) -> u64 {

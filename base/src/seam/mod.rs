@@ -17,6 +17,7 @@ mod net;
 mod real_disk;
 mod rng;
 pub mod sim;
+mod steady_time;
 
 pub use clock::{Clock, SystemClock};
 pub use disk::{Disk, DiskFile, DiskLock, OpenMode};
@@ -24,6 +25,8 @@ pub use net::{Address, Envelope, Net};
 #[cfg(not(target_family = "wasm"))]
 pub use real_disk::RealDisk;
 pub use rng::{OsRng, Rng};
+#[doc(hidden)]
+pub use steady_time::SteadyTime;
 
 /// Whether the platform can start threads. WebAssembly cannot, and therefore also lacks the analytics executor.
 #[doc(hidden)]
