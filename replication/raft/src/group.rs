@@ -2,6 +2,7 @@
 
 mod appends;
 mod arbiter;
+mod disk;
 mod members;
 mod retention;
 #[cfg(test)]
@@ -15,6 +16,7 @@ use raft::eraftpb::{Entry as RaftEntry, EntryType, Message, MessageType};
 use raft::{CAMPAIGN_TRANSFER, Config, RawNode, StateRole};
 
 use self::appends::split_appends;
+use self::disk::DiskWait;
 use self::retention::Hold;
 use crate::lease::Lease;
 use crate::member::{Member, Members};
@@ -149,6 +151,7 @@ pub struct Group {
     voted_at: LogPlace,
     /// The WAL position up to which everything is synced.
     synced: LogPlace,
+    disk_wait: DiskWait,
     /// A sparse map from entry index to WAL position, used to find how much of the WAL is needed.
     places: VecDeque<(u64, LogPlace)>,
     lease: Lease,
@@ -223,6 +226,7 @@ impl Group {
             place,
             voted_at: LogPlace::default(),
             synced: place,
+            disk_wait: DiskWait::default(),
             places,
             lease: Lease::default(),
             ticks: 0,
@@ -251,6 +255,7 @@ impl Group {
         self.silent_ticks = self.silent_ticks.saturating_sub(1);
         self.lease_ticks = self.lease_ticks.saturating_sub(1);
         self.tick_holds();
+        self.tick_disk_wait();
         let was_leader = self.is_leader();
         self.raw.tick();
         if was_leader && !self.is_leader() {
@@ -374,7 +379,9 @@ impl Group {
 
     /// Reports that the WAL is synced up to `place`.
     pub fn persisted(&mut self, place: LogPlace) {
-        self.synced = self.synced.max(place);
+        if place > self.synced {
+            (self.synced, self.disk_wait) = (place, DiskWait::default());
+        }
         while let Some(unsynced) = self.unsynced.pop_front_if(|unsynced| unsynced.place <= self.synced) {
             self.outbox.extend(unsynced.messages);
             self.raw.on_persist_ready(unsynced.ready);
