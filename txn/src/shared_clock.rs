@@ -4,6 +4,10 @@
 //! it. A pin makes all of them retain what a snapshot at or above it needs, without a message to any. A shard raises
 //! the clock before it reads the pins, and a reader pins before it reads the clock. So either the shard sees the pin,
 //! or the reader's snapshot includes the commit.
+//!
+//! Timestamps never decrease, so after a wrong clock they stay ahead of the wall clock, and commits would wait for it.
+//! All shards then agree on a *meeting time*. Until the wall clock reaches that, timestamps follow a clock that is half
+//! way between the two, and so runs at half speed.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
@@ -19,6 +23,8 @@ pub struct SharedClock {
     /// The first key of `pins`, or the maximum.
     oldest_pin: AtomicU64,
     pins: Mutex<BTreeMap<Timestamp, usize>>,
+    /// The meeting time, in microseconds since 1970.
+    meeting_time: AtomicU64,
 }
 
 /// Keeps the snapshots at and above [`Self::at`] readable until it is dropped.
@@ -30,7 +36,8 @@ pub struct SnapshotPin {
 
 impl Default for SharedClock {
     fn default() -> Self {
-        Self { now: AtomicU64::new(0), oldest_pin: AtomicU64::new(u64::MAX), pins: Mutex::default() }
+        let (now, pins, meeting_time) = Default::default();
+        Self { now, oldest_pin: AtomicU64::new(u64::MAX), pins, meeting_time }
     }
 }
 
@@ -45,6 +52,25 @@ impl SharedClock {
     #[inline]
     pub fn observe(&self, at: Timestamp) {
         self.now.fetch_max(at.0, SeqCst);
+    }
+
+    /// Returns the least physical part of a timestamp that is assigned at this wall-clock time.
+    #[doc(hidden)]
+    #[inline]
+    pub fn physical_micros(&self, wall_micros: u64) -> u64 {
+        wall_micros + self.meeting_time.load(SeqCst).saturating_sub(wall_micros) / 2
+    }
+
+    /// Returns the wall-clock time at which [`Self::physical_micros`] reaches a timestamp.
+    #[doc(hidden)]
+    pub fn wall_micros_at(&self, at: Timestamp) -> u64 {
+        at.micros().saturating_sub(self.meeting_time.load(SeqCst).saturating_sub(at.micros()))
+    }
+
+    /// Raises the meeting time to `micros`, and returns it.
+    #[doc(hidden)]
+    pub fn raise_meeting_time(&self, micros: u64) -> u64 {
+        self.meeting_time.fetch_max(micros, SeqCst).max(micros)
     }
 
     /// Pins the current time.
@@ -104,5 +130,21 @@ impl Drop for SnapshotPin {
             }
         }
         self.clock.oldest_pin.store(pins.first_key_value().map_or(u64::MAX, |(at, _)| at.0), SeqCst);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn timestamps_advance_at_half_speed_until_the_meeting_time() {
+        let clock = SharedClock::default();
+        assert_eq!((clock.physical_micros(100), clock.wall_micros_at(Timestamp::from_micros(100))), (100, 100));
+        assert_eq!([1_000, 400].map(|micros| clock.raise_meeting_time(micros)), [1_000; 2]);
+        for (wall, physical) in [(200, 600), (400, 700), (1_000, 1_000), (1_500, 1_500)] {
+            assert_eq!(clock.physical_micros(wall), physical);
+            assert_eq!(clock.wall_micros_at(Timestamp::from_micros(physical)), wall);
+        }
     }
 }

@@ -103,7 +103,8 @@ impl Shard {
 
     /// Returns the next commit timestamp.
     pub(super) fn next_timestamp(&self) -> Timestamp {
-        let next = self.last.at.max(self.floor.get()).max(self.shared_clock.now()).advance(self.clock.wall_micros());
+        let physical = self.shared_clock.physical_micros(self.clock.wall_micros());
+        let next = self.last.at.max(self.floor.get()).max(self.shared_clock.now()).advance(physical);
         if fault!(ReuseATimestamp) { self.last.at } else { next }
     }
 

@@ -167,7 +167,8 @@ pub(crate) fn has_commit_wait(core: &Core) -> bool {
 pub async fn commit_wait(core: &Core, at: Timestamp) {
     let wait = commit_wait_micros(core);
     if wait > 0 {
-        let left = Duration::from_micros(at.micros().saturating_add(wait).saturating_sub(core.clock.wall_micros()));
+        let until = core.shared_clock().wall_micros_at(at).saturating_add(wait);
+        let left = Duration::from_micros(until.saturating_sub(core.clock.wall_micros()));
         if !left.is_zero() {
             core.sleep(left.min(OFFSET_MAX.max(Duration::from_micros(wait)))).await;
         }
