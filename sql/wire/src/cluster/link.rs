@@ -26,6 +26,18 @@ const LEADER_WAIT: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// The heartbeat intervals that a replaced or unreachable leader has left to report the outcomes of its commits.
 const GRACE_INTERVALS: u32 = 10;
+/// An interval counts this often once a successor is known, because the outcomes are then in its log.
+const SUCCESSOR_WEIGHT: u32 = 4;
+
+/// Starts a future that completes when the network path of one connection has broken.
+type PathMonitor = Rc<dyn Fn() -> LocalFuture<()>>;
+
+/// The catalog leader that has accepted a connection, and the path to it.
+#[derive(Clone)]
+pub(crate) struct LeaderPath {
+    pub(crate) id: u64,
+    monitor: Option<PathMonitor>,
+}
 
 /// The services of the cluster layer that accepted sessions use.
 pub trait AcceptingInstance {
@@ -33,6 +45,11 @@ pub trait AcceptingInstance {
     fn dial_catalog_leader(&self) -> LocalFuture<io::Result<Stream>>;
     /// Returns the listener for participants on this instance's own shard, while it leads.
     fn participant_listener(&self) -> Option<ListenerContext>;
+    /// Returns the monitor of a connection that [`Self::dial_catalog_leader`] has just opened.
+    #[doc(hidden)]
+    fn monitor_path(&self, _connection: &Stream) -> Option<PathMonitor> {
+        None
+    }
 }
 
 /// The state that the sessions of an accepting instance share.
@@ -69,7 +86,9 @@ impl CatalogLink {
                 }
                 own.core.sleep(RETRY_PAUSE).await;
                 // A late cancel request could hit another statement.
-                while outgoing.try_recv().is_ok() {}
+                let mut late = Vec::from_iter(std::iter::from_fn(|| outgoing.try_recv().ok()));
+                late.retain(|signal| matches!(signal.kind, SignalKind::Terminate));
+                late.into_iter().for_each(|signal| own.signal_delegate(signal.process, signal.kind));
             }
         });
         link
@@ -151,18 +170,19 @@ impl CatalogLink {
         Duration::from_nanos(self.core.monotonic_nanos())
     }
 
-    /// Opens a connection with its first message, and returns it with the ID of the leader that has accepted it.
-    pub(crate) async fn open(&self, first: Control) -> Result<(Buffered, u64), SqlError> {
-        let attempt = async || -> io::Result<(Control, Buffered)> {
-            let mut peer = Buffered::new(self.instance.dial_catalog_leader().await?);
+    /// Opens a connection with its first message, and returns it with the leader that has accepted it.
+    pub(crate) async fn open(&self, first: Control) -> Result<(Buffered, LeaderPath), SqlError> {
+        let attempt = async || -> io::Result<(Control, Buffered, Option<PathMonitor>)> {
+            let stream = self.instance.dial_catalog_leader().await?;
+            let (monitor, mut peer) = (self.instance.monitor_path(&stream), Buffered::new(stream));
             first.send(&mut peer).await?;
-            Ok((Control::receive(&mut peer).await?, peer))
+            Ok((Control::receive(&mut peer).await?, peer, monitor))
         };
         let (deadline, mut reason) = (self.now() + LEADER_WAIT, "it does not respond".to_owned());
         while self.now() < deadline {
             match timeout(&self.core, deadline.saturating_sub(self.now()), attempt()).await {
-                Ok(Ok((Control::Accepted(leader), peer))) => return Ok((peer, leader)),
-                Ok(Ok((Control::Refused(state, message), _))) => return Err(SqlError::new(SqlState(state), message)),
+                Ok(Ok((Control::Accepted(id), peer, monitor))) => return Ok((peer, LeaderPath { id, monitor })),
+                Ok(Ok((Control::Refused(state, message), ..))) => return Err(SqlError::new(SqlState(state), message)),
                 Ok(Ok(_)) => reason = unexpected_message().to_string(),
                 Ok(Err(error)) => reason = error.to_string(),
                 Err(_) => break,
@@ -180,12 +200,33 @@ impl CatalogLink {
 
     /// Completes when a leader has been replaced or unreachable for some time. A machine that loses power closes no
     /// connection, so a relay must end by this test.
-    pub(crate) async fn until_lost(self: Rc<Self>, leader: u64) {
-        let mut misses = 0;
-        while misses < GRACE_INTERVALS {
-            self.core.sleep(HEARTBEAT_INTERVAL).await;
-            misses = if self.with_leader(|current| current.id) == Some(leader) { 0 } else { misses + 1 };
+    pub(crate) async fn until_lost(self: Rc<Self>, leader: LeaderPath) {
+        let silent = async {
+            let mut misses = 0;
+            while misses < GRACE_INTERVALS {
+                self.core.sleep(HEARTBEAT_INTERVAL).await;
+                misses = match self.with_leader(|current| current.id) {
+                    Some(current) if current == leader.id => 0,
+                    Some(_) => misses + SUCCESSOR_WEIGHT,
+                    None => misses + 1,
+                };
+            }
+        };
+        let Some(monitor) = &leader.monitor else { return silent.await };
+        tokio::select! {
+            biased;
+            () = silent => {}
+            () = monitor() => {}
         }
+    }
+
+    /// Ends a delegate that is no longer reachable and may hold locks. Its leader still hears this instance if the
+    /// link is relayed. The request waits until a link on the broken path has been replaced.
+    pub(crate) fn end_lost_delegate(self: Rc<Self>, process: i32) {
+        tokio::task::spawn_local(async move {
+            self.core.sleep(SILENCE_MAX / 2).await;
+            self.signal_delegate(process, SignalKind::Terminate);
+        });
     }
 }
 

@@ -18,7 +18,7 @@ use super::{Connection, ConnectionError};
 use crate::buffer::Buffered;
 use crate::cancel::Registration;
 use crate::cluster::control::{Control, DelegateOptions, VERSION, unexpected_message};
-use crate::cluster::link::CatalogLink;
+use crate::cluster::link::{CatalogLink, LeaderPath};
 use crate::cluster::relay::{Relay, Stop, poll_read};
 use crate::stream::Stream;
 
@@ -28,14 +28,14 @@ pub(super) struct DelegateHandle {
     process: i32,
     cancel: CancelFlag,
     options: DelegateOptions,
-    /// The connection to the idle delegate, and the ID of its catalog leader.
-    idle: Option<(Buffered, u64)>,
+    /// The connection to the idle delegate, and its catalog leader.
+    idle: Option<(Buffered, LeaderPath)>,
 }
 
 /// The connections of one hand-over.
 struct Handover {
     delegate: Buffered,
-    leader: u64,
+    leader: LeaderPath,
     participants: Vec<Stream>,
 }
 
@@ -64,7 +64,7 @@ impl DelegateHandle {
         Ok(())
     }
 
-    async fn open(&self, session: &Session, is_login: bool) -> Result<(Buffered, u64), SqlError> {
+    async fn open(&self, session: &Session, is_login: bool) -> Result<(Buffered, LeaderPath), SqlError> {
         let session = Box::new(session.report());
         self.link
             .open(Control::OpenDelegate {
@@ -76,14 +76,14 @@ impl DelegateHandle {
     }
 
     /// Takes the connection to the idle delegate, unless that has ended or its leader is silent.
-    fn take_idle(&mut self) -> Option<(Buffered, u64)> {
+    fn take_idle(&mut self) -> Option<(Buffered, LeaderPath)> {
         let (mut delegate, leader) = self.idle.take()?;
         let is_quiet = poll_read(&mut Context::from_waker(Waker::noop()), true, &mut delegate).is_pending();
-        (is_quiet && delegate.is_idle() && self.link.with_leader(|it| it.id) == Some(leader))
+        (is_quiet && delegate.is_idle() && self.link.with_leader(|it| it.id) == Some(leader.id))
             .then_some((delegate, leader))
     }
 
-    async fn connect(&self, session: &Session, idle: Option<(Buffered, u64)>) -> Result<Handover, SqlError> {
+    async fn connect(&self, session: &Session, idle: Option<(Buffered, LeaderPath)>) -> Result<Handover, SqlError> {
         let (delegate, leader) = match idle {
             Some(idle) => idle,
             None => self.open(session, false).await?,
@@ -153,11 +153,11 @@ impl Connection {
         let shard = handle.link.instance.participant_listener();
         for (participant, stream) in self.session.take_departed_participants().into_iter().zip(participants) {
             let host = shard.as_ref().filter(|shard| participant.runs_on(&shard.core)).map(ParticipantHost::of);
-            let lost = Box::pin(handle.link.clone().until_lost(leader));
+            let lost = Box::pin(handle.link.clone().until_lost(leader.clone()));
             image.cancel_keys.push(serve_open_participant(participant, stream, host, lost));
         }
         Control::Move(image).queue(&mut delegate)?;
-        let (mut locks, mut lost) = (Some(locks), pin!(handle.link.clone().until_lost(leader)));
+        let (mut locks, mut lost) = (Some(locks), pin!(handle.link.clone().until_lost(leader.clone())));
         let (mut is_cancel_pending, is_cancelled) = (false, relay.is_cancelled.clone());
         let returned = loop {
             let next = tokio::select! {
@@ -166,7 +166,10 @@ impl Connection {
                     return Err(ConnectionError::Fatal(error));
                 }
                 next = relay_until_control(&mut relay, &mut self.buffered, &mut delegate) => next?,
-                () = &mut lost => None,
+                () = &mut lost => {
+                    handle.link.clone().end_lost_delegate(handle.process);
+                    None
+                }
             };
             match next {
                 // The delegate now holds the transaction's table locks.
