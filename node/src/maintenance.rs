@@ -43,6 +43,10 @@ pub(crate) trait ShardOwner {
     fn primary(&self) -> Option<Rc<Core>>;
     /// Returns the state of the replica set, or `None` with a local log.
     fn replica_set(&self) -> Option<ReplicaSetOverview>;
+    /// Returns the measurements of a cluster member.
+    fn vitals(&self) -> Option<cairn_cluster::Vitals> {
+        None
+    }
     /// Reads the clock that the shard's deadlines refer to.
     fn monotonic_nanos(&self) -> u64;
     /// Makes all acknowledged commits durable, and hands them to the engines.
@@ -106,6 +110,10 @@ impl ShardOwner for ReplicatedShard {
 
     fn replica_set(&self) -> Option<ReplicaSetOverview> {
         Some(self.0.cluster_view())
+    }
+
+    fn vitals(&self) -> Option<cairn_cluster::Vitals> {
+        Some(self.0.vitals())
     }
 
     fn monotonic_nanos(&self) -> u64 {
@@ -239,6 +247,7 @@ impl Maintenance {
         self.metrics.publish(&self.log, history_bytes, self.owner.replica_set(), self.owner.primary().is_some());
         let slots = self.owner.primary().map(|core| cairn_sql_session::replication::slot_overview(&core));
         self.metrics.publish_slots(slots.unwrap_or_default());
+        self.metrics.publish_vitals(self.owner.vitals());
         self.metrics.publish_commit_wait(self.owner.primary().map_or(0.0, |core| core.commit_wait().as_secs_f64()));
     }
 

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Instant;
 
+use cairn_cluster::{MachineVitals, Vitals};
 use cairn_engine_api::{Engine, EngineStats};
 use cairn_sql_analytics::Analytics;
 use cairn_sql_session::replication::SlotOverview;
@@ -41,6 +42,7 @@ struct Published {
     last_checkpoint: Option<Instant>,
     raft: Option<Raft>,
     slots: Vec<SlotOverview>,
+    vitals: Option<Vitals>,
 }
 
 #[derive(Clone)]
@@ -81,6 +83,11 @@ impl InstanceMetrics {
     /// Publishes the commit wait, which is zero on a follower.
     pub(crate) fn publish_commit_wait(&self, seconds: f64) {
         lock(&self.published).commit_wait_seconds = seconds;
+    }
+
+    /// Publishes the state of a cluster member's disk, clock, links and lease.
+    pub(crate) fn publish_vitals(&self, vitals: Option<Vitals>) {
+        lock(&self.published).vitals = vitals;
     }
 
     /// Records a completed checkpoint.
@@ -151,6 +158,7 @@ impl NodeMetrics {
         metrics.push(memory::metric(memory_components(&instances)));
         metrics.extend(engine_metrics(&instances));
         metrics.extend(published.iter().filter(|own| !own.slots.is_empty()).flat_map(|own| slot_metrics(&own.slots)));
+        metrics.extend(vital_metrics(&Vec::from_iter(published.iter().filter_map(|own| own.vitals.clone()))));
         metrics.extend(published.into_iter().find_map(|own| own.raft).into_iter().flat_map(raft_metrics));
         metrics
     }
@@ -192,6 +200,41 @@ fn slot_metrics(slots: &[SlotOverview]) -> [Metric; 3] {
         gauge("cairn_slot_lag_bytes", "Changes that a slot's consumer has not confirmed.", |slot| slot.lag_bytes),
         gauge("cairn_slot_active", "1 if a session uses the slot.", |slot| slot.active.is_some().into()),
         gauge("cairn_slot_lost", "1 if the slot has been invalidated.", |slot| slot.data.invalidated.is_some().into()),
+    ]
+}
+
+/// Describes a cluster member. `members` are the process's own, followed by its hosted shards.
+fn vital_metrics(members: &[Vitals]) -> Vec<Metric> {
+    let Some(own) = members.first() else { return Vec::new() };
+    let disk_wait = members.iter().map(|member| member.disk_wait).max().unwrap_or_default().as_secs_f64();
+    let has_lease = members.iter().filter_map(|member| member.has_catalog_lease).min();
+    let lease =
+        |has: bool| Metric::gauge("cairn_catalog_lease", "1 if the catalog lease is valid.", u8::from(has).into());
+    let mut metrics = vec![
+        Metric::gauge("cairn_disk_wait_seconds", "Time for which the pending WAL sync has waited.", disk_wait),
+        Metric::gauge(
+            "cairn_clock_step_seconds",
+            "Lead of the system clock over the time that this instance uses.",
+            own.clock_step as f64 / 1e6,
+        ),
+        Metric::gauge("cairn_broken_links", "Instances to which this one cannot connect.", own.broken_links as f64),
+        Metric::gauge("cairn_cluster_version", "The cluster version.", own.cluster_version.into()),
+    ];
+    metrics.extend(has_lease.map(lease));
+    metrics.extend((!own.machines.is_empty()).then(|| machine_metrics(&own.machines)).into_iter().flatten());
+    metrics
+}
+
+fn machine_metrics(machines: &[MachineVitals]) -> [Metric; 5] {
+    let gauge = |name, help, value: fn(&MachineVitals) -> u64| {
+        Metric::labelled_gauge(name, help, "machine", machines.iter().map(|it| (it.name.clone(), value(it))))
+    };
+    [
+        gauge("cairn_machine_disk_stalled", "1 if a machine's disk has stalled.", |it| it.has_stalled_disk.into()),
+        gauge("cairn_machine_clock_wrong", "1 if its clock differs from the others.", |it| it.has_wrong_clock.into()),
+        gauge("cairn_machine_broken_links", "Running machines that it cannot reach.", |it| it.broken_links as u64),
+        gauge("cairn_machine_lease_expired", "1 if its catalog lease has expired.", |it| it.lacks_lease.into()),
+        gauge("cairn_machine_needed_by", "Replica sets that would stop without it.", |it| it.needed_by as u64),
     ]
 }
 

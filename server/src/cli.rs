@@ -183,11 +183,17 @@ enum Command {
     /// Turns one instance into a single-member cluster after the majority is permanently lost.
     Recover {
         /// The data directory of the instance, which must be stopped.
-        #[arg(long, visible_alias = "instance-dir", value_name = "DIR")]
-        data_dir: PathBuf,
+        #[arg(long, visible_alias = "instance-dir", value_name = "DIR", required_unless_present = "plan")]
+        #[arg(conflicts_with_all = ["peer", "secret_file", "parameter"])]
+        data_dir: Option<PathBuf>,
         /// Perform the recovery. Without this option, only its consequences are printed.
         #[arg(long)]
         force: bool,
+        /// Ask the running instances instead, and print the steps that recover all replica sets.
+        #[arg(long, conflicts_with_all = ["data_dir", "force"])]
+        plan: bool,
+        #[command(flatten)]
+        peer: Peer,
     },
     /// Shows the configuration.
     Config {
@@ -612,7 +618,12 @@ fn execute(
             }
             target => return dump::restore(&source, target.as_deref(), &login, engines),
         },
-        Command::Recover { data_dir, force } => cluster::recover(&Config { data_dir, ..Config::defaults() }, force)?,
+        Command::Recover { data_dir: Some(data_dir), force, .. } => {
+            cluster::recover(&Config { data_dir, ..Config::defaults() }, force)?
+        }
+        Command::Recover { data_dir: None, peer, .. } => {
+            cluster::recovery_plan(&peer.configure()?, &peer.peer).map_err(|error| peer.explain(&error))?
+        }
     };
     println!("{summary}");
     Ok(())

@@ -6,8 +6,9 @@
 use std::cell::RefCell;
 use std::io;
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 
-use cairn_sql_session::{AccessPolicy, LocalFuture, PeerConnection, ShardCoordinator};
+use cairn_sql_session::{AccessPolicy, LocalFuture, PeerConnection, ReplicaSet, ShardCoordinator};
 use cairn_sql_wire::{
     AcceptingInstance, Admission, CatalogLeader, CatalogLink, ListenerContext, SessionDirectory, Stream,
 };
@@ -17,6 +18,7 @@ use crate::access::{self, AccessControl, Scope};
 use crate::endpoint::Endpoint;
 use crate::handshake::{Answer, Incoming, Service};
 use crate::lease::Lease;
+use crate::links::Hop;
 use crate::replica::Replica;
 use crate::router::Router;
 
@@ -55,6 +57,11 @@ impl AcceptedSessions {
         (!lacks_feature).then(|| (endpoint, access::admission(&policies)))
     }
 
+    /// Returns the replica sets in the coordinator's catalog.
+    pub(crate) fn replica_sets(&self) -> Option<Arc<[ReplicaSet]>> {
+        self.endpoint.borrow().as_ref().map(|endpoint| endpoint.core().replica_sets())
+    }
+
     /// Ends this instance's term as the catalog leader.
     pub(crate) fn close_directory(&self) {
         self.directory.take().iter().for_each(|directory| directory.close());
@@ -91,6 +98,15 @@ impl AcceptingInstance for ThisInstance {
 
     fn participant_listener(&self) -> Option<ListenerContext> {
         Some(self.0.upgrade()?.participant_endpoint()?.listener().clone())
+    }
+
+    fn monitor_path(&self, connection: &Stream) -> Option<Rc<dyn Fn() -> LocalFuture<()>>> {
+        let Stream::Tcp(line) = connection else { return None };
+        let hop = Hop::of(line);
+        Some(Rc::new(move || {
+            let hop = hop.clone();
+            Box::pin(async move { hop.until_broken().await })
+        }))
     }
 }
 

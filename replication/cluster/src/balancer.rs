@@ -14,8 +14,8 @@ use crate::credentials::Credentials;
 use crate::handshake::{Answer, Request, Service, dial};
 use crate::hosted_arbiter::Assignment;
 use crate::peer_listener::PeerListener;
-use crate::status::Status;
 use crate::status::layout::Change;
+use crate::status::{Status, probe};
 
 /// Pause between two rounds.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -23,6 +23,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const IDLE_INTERVAL: Duration = Duration::from_secs(3);
 /// A round asks every replica set, so in a large cluster the idle pause is this long for each of them.
 const IDLE_INTERVAL_PER_SET: Duration = Duration::from_millis(50);
+/// How long after a stall of its disk a member gets no leadership.
+const STALL_MEMORY: Duration = Duration::from_secs(600);
 /// Time limit for one change.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -96,6 +98,7 @@ impl PeerListener {
                 let rounds = before.get(&key).map_or(1, |rounds| rounds + 1);
                 due.insert(key, rounds);
                 if rounds >= rounds_before(&change)
+                    && self.is_advisable(set, &change).await
                     && let Some((address, order)) = order_for(set, change)
                 {
                     orders.spawn_local(send(&self.credentials, &address, order));
@@ -103,6 +106,15 @@ impl PeerListener {
             }
             orders.join_all().await;
         }
+    }
+
+    /// Returns `false` for a move to a member whose disk has recently stalled, which would soon hand over again.
+    async fn is_advisable(&self, set: &Status, change: &Change) -> bool {
+        let Change::MoveLeader(to) = change else { return true };
+        let addresses = Vec::from_iter(set.member(*to).map(|member| member.address.clone()));
+        let reports = probe::local_reports(&self.credentials, &addresses).await;
+        let last_stall = |report: &Status| report.machine.as_ref().and_then(|machine| machine.last_stall);
+        reports.first().is_some_and(|report| last_stall(report).is_none_or(|age| age > STALL_MEMORY))
     }
 
     /// Carries out an order on this instance.

@@ -1,15 +1,16 @@
 //! The links over which the catalog leader leases its catalog to every instance, and the end of a rolling upgrade.
 //!
 //! The leader connects to the instances, because it knows all their addresses. An instance of an earlier release does
-//! not accept the link. Once all have, the leader stores the catalog row that lets every instance coordinate.
+//! not accept the link. Once all have, the leader stores the catalog row that lets every instance coordinate. It also
+//! raises the cluster version.
 
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{Cell, OnceCell};
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use cairn_base::seam::SystemClock;
-use cairn_sql_session::{Core, LeaseHolder, LeaseServer};
+use cairn_sql_session::{ClusterVersion, Core, Feature, LeaseHolder, LeaseServer};
 use cairn_sql_wire::TcpTransport;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
@@ -20,7 +21,7 @@ use crate::access::Scope;
 use crate::credentials::Credentials;
 use crate::directory::Identity;
 use crate::gateway::active_core;
-use crate::handshake::{Answer, Hello, Incoming, Request, Service, dial};
+use crate::handshake::{Answer, Incoming, Request, Service, dial};
 use crate::hosted::{MissingShard, shard_number, split_address};
 use crate::hosted_arbiter::is_hosted;
 use crate::leader_lookup::{LEADER_WAIT, ask_leader};
@@ -54,22 +55,17 @@ pub(crate) struct LeaseOffer {
 pub(crate) struct CatalogLease {
     /// The holder, and the id of the cluster that first offered a lease.
     holder: OnceCell<(String, Rc<LeaseHolder>)>,
-    /// This instance knows that every instance coordinates.
-    is_enabled: Cell<bool>,
-    /// [`Hello::enforces_constraints`] of each member of this replica set that has connected.
-    pub(crate) enforces_constraints: RefCell<BTreeMap<u64, bool>>,
-    /// Likewise [`Hello::reads_placement_format_2`].
-    pub(crate) reads_placement_format_2: RefCell<BTreeMap<u64, bool>>,
-    /// Likewise [`Hello::reads_copy_records`].
-    pub(crate) reads_copy_records: RefCell<BTreeMap<u64, bool>>,
 }
 
 impl CatalogLease {
-    /// Returns why the sender is refused, if it is an instance of an earlier release and the upgrade has ended.
-    pub(crate) fn refusal(&self, hello: &Hello) -> Option<String> {
-        let is_instance = hello.from != 0 || matches!(hello.request, Request::Join(_));
-        (self.is_enabled.get() && is_instance && !hello.coordinates)
-            .then(|| "all instances of this cluster run a later release of Cairn: upgrade this instance".to_owned())
+    /// Returns the cluster version that came with the lease.
+    pub(crate) fn cluster_version(&self) -> ClusterVersion {
+        self.holder.get().map(|(_, holder)| holder.cluster_version()).unwrap_or_default()
+    }
+
+    /// Returns whether the lease is valid, or `None` if this instance has never had one.
+    pub(crate) fn is_valid(&self) -> Option<bool> {
+        self.holder.get()?.1.is_valid()
     }
 
     /// Returns the shard that an offer is meant for, unless the offer comes from another cluster.
@@ -113,7 +109,7 @@ fn new_holder(replica: Weak<Replica>, replica_set: Option<String>) -> Rc<LeaseHo
         Box::new(|time| Box::pin(sleep(time))),
         Box::new(move |catalog, profile| {
             let Some(replica) = replica.upgrade() else { return };
-            replica.catalog_lease.is_enabled.set(true);
+            replica.versions.require(Feature::COORDINATORS.since);
             match replica.node.open_coordinator(&replica, replica_set.as_deref(), catalog, profile) {
                 Ok(()) => tracing::info!("this instance now coordinates transactions"),
                 Err(error) => tracing::error!(%error, "cannot start the coordinator; relaying clients instead"),
@@ -130,7 +126,16 @@ impl Router {
         loop {
             // A new leader makes itself known by its link.
             let leader = self.catalog_leader.borrow().clone().ok_or(Error::NoLeader)?;
-            match ask_leader(&leader, &credentials, || Request::LocalStatus).await {
+            let replaced = async {
+                while self.catalog_leader.borrow().as_ref() == Some(&leader) {
+                    sleep(RETRY).await;
+                }
+            };
+            let asked = tokio::select! {
+                asked = ask_leader(&leader, &credentials, || Request::LocalStatus) => asked,
+                () = replaced => continue,
+            };
+            match asked {
                 Err(Error::Unreachable(_)) if Instant::now() < deadline => sleep(RETRY).await,
                 asked => return asked,
             }
@@ -168,13 +173,6 @@ fn instances(replica: &Replica, core: &Core) -> Vec<Instance> {
     all
 }
 
-/// Returns the address of a member that is known to lack a capability.
-fn outdated_member(replica: &Replica, capability: &RefCell<BTreeMap<u64, bool>>) -> Option<String> {
-    let (group, has_it) = (replica.group(), capability.borrow());
-    let found = group.members().present().find(|member| !member.arbiter && has_it.get(&member.id) == Some(&false));
-    found.map(|member| member.peer.clone())
-}
-
 #[derive(Clone, Default)]
 struct LinkState {
     is_member: Rc<Cell<bool>>,
@@ -196,18 +194,7 @@ pub(crate) fn grant(replica: &Rc<Replica>, core: &Rc<Core>, raft_lease: Lease, t
     tokio::task::spawn_local(crate::default_shards::maintain(replica.clone(), Rc::downgrade(core)));
     let holders: Vec<_> = instances(replica, core).iter().filter(|it| !it.is_arbiter).map(Instance::holder).collect();
     let server = core.lease_server(term, &holders).map_err(|error| Error::failed("cannot read the catalog", error))?;
-    let watched = Rc::downgrade(replica);
-    server.watch_outdated_members(Box::new(move || {
-        watched.upgrade().and_then(|own| outdated_member(&own, &own.catalog_lease.enforces_constraints))
-    }));
-    let watched = Rc::downgrade(replica);
-    server.watch_placement_formats(Box::new(move || {
-        watched.upgrade().and_then(|own| outdated_member(&own, &own.catalog_lease.reads_placement_format_2))
-    }));
-    let watched = Rc::downgrade(replica);
-    server.watch_copy_records(Box::new(move || {
-        watched.upgrade().and_then(|own| outdated_member(&own, &own.catalog_lease.reads_copy_records))
-    }));
+    replica.versions.require(server.cluster_version());
     server.expect_release_reports();
     let leader = Rc::new(CatalogLeader { replica: replica.clone(), core: Rc::downgrade(core), raft_lease, server });
     tokio::task::spawn_local(async move {
@@ -240,7 +227,7 @@ impl CatalogLeader {
             drop(core);
             let are_upgraded = !all.is_empty() && all.iter().all(|instance| links[instance].is_upgraded.get());
             if are_upgraded || self.server.is_enabled() {
-                self.replica.catalog_lease.is_enabled.set(true);
+                self.replica.versions.require(Feature::COORDINATORS.since);
             }
             if are_upgraded
                 && !self.server.is_enabled()
@@ -248,7 +235,23 @@ impl CatalogLeader {
             {
                 tracing::debug!(%error, "cannot enable the coordinators; retrying");
             }
+            self.raise_cluster_version(&all).await;
             sleep(RETRY).await;
+        }
+    }
+
+    /// Stores the lowest version of all instances, if all are connected and it exceeds the stored one.
+    async fn raise_cluster_version(&self, all: &[Instance]) {
+        let mut of_tiers = all.iter().filter(|instance| instance.replica_set.is_some());
+        let common = self.replica.versions.common(&self.replica.group()).and_then(|of_members| {
+            of_tiers.try_fold(of_members, |lowest, it| Some(lowest.min(self.server.linked_version(&it.holder())?)))
+        });
+        let Some(version) = common.filter(|common| *common > self.server.cluster_version()) else { return };
+        // Earlier releases are refused from here on. Otherwise one could connect while the row is being stored.
+        self.replica.versions.require(version);
+        match self.server.raise_cluster_version(version).await {
+            Ok(()) => tracing::info!(%version, "raised the cluster version; earlier releases can no longer take part"),
+            Err(error) => tracing::debug!(%error, "cannot raise the cluster version; retrying"),
         }
     }
 

@@ -69,8 +69,19 @@ pub struct StatusReport {
 
 /// Asks the leader of the primary replica set for the status, or all running instances if no leader is elected.
 pub fn status_report(config: &Config, peer: &str, as_json: bool) -> Result<StatusReport, Error> {
+    let status = cluster_status(config, peer)?;
+    let output = if as_json { status.to_json() } else { status.to_text() };
+    Ok(StatusReport { output, health: status.health(), has_leader: !status.leader.is_empty() })
+}
+
+/// Returns the steps that recover all replica sets if the instances that do not respond are permanently lost.
+pub fn recovery_plan(config: &Config, peer: &str) -> Result<String, Error> {
+    cluster_status(config, peer).map(|status| status.recovery_plan())
+}
+
+fn cluster_status(config: &Config, peer: &str) -> Result<Status, Error> {
     let credentials = Credentials::read(config)?;
-    let status = block_on(async {
+    block_on(async {
         let error = match from_leader(peer, &credentials).await {
             Ok(status) => return Ok(status),
             Err(error) => error,
@@ -81,9 +92,7 @@ pub fn status_report(config: &Config, peer: &str, as_json: bool) -> Result<Statu
             Some(leader) => from_leader(&leader, &credentials).await,
             None => Ok(probed),
         }
-    })?;
-    let output = if as_json { status.to_json() } else { status.to_text() };
-    Ok(StatusReport { output, health: status.health(), has_leader: !status.leader.is_empty() })
+    })
 }
 
 async fn from_leader(peer: &str, credentials: &Credentials) -> Result<Status, Error> {

@@ -15,6 +15,7 @@ use crate::Error;
 use crate::credentials::Credentials;
 use crate::handshake::{Answer, Request, Service, dial};
 use crate::leader_lookup::{ask, ask_leader};
+use crate::links::Hop;
 use crate::watched::Watched;
 
 /// Time after which the next instance is tried in parallel with those that have not answered.
@@ -23,6 +24,9 @@ const HEAD_START: Duration = Duration::from_millis(200);
 const FIRST_CHECK: Duration = Duration::from_secs(1);
 /// The interval of further checks, and the time within which a running instance answers.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
+/// The number of checks in a row that may find no leader. A leader that is only busy for longer than they take, at
+/// least half a minute if it hangs, would have been replaced.
+const LEADERLESS_CHECKS: u32 = 5;
 /// Time after which a particular instance counts as silent.
 const INSTANCE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -80,14 +84,20 @@ impl Connector {
     }
 
     /// Opens a remote session on the leader of `target`. The connection carries the PostgreSQL protocol, and fails if
-    /// the leader stops responding and is replaced.
+    /// its link breaks, or the leader stops responding and is replaced.
     pub(crate) async fn reach(self: Rc<Self>, target: Target) -> Result<Watched, Error> {
         let (leader, line) = self.find(&target).await?;
         // Its tables may be dropped while the connection lasts.
-        let found = Rc::new((Target { has_tables: false, ..target }, leader));
+        let found = Rc::new((Target { has_tables: false, ..target }, leader, Hop::of(&line)));
         Ok(Watched::new(line, move || {
             let (connector, found) = (self.clone(), found.clone());
-            Box::pin(async move { connector.until_replaced(&found.0, &found.1).await })
+            Box::pin(async move {
+                let (target, leader, hop) = &*found;
+                tokio::select! {
+                    () = connector.until_replaced(target, leader) => {}
+                    () = hop.until_broken() => {}
+                }
+            })
         }))
     }
 
@@ -99,9 +109,15 @@ impl Connector {
         let (line, Answer::Welcome) = answer? else {
             return Err(Error::Protocol(format!("the instance at {address} runs an earlier release")));
         };
+        let hop = Hop::of(&line);
         Ok(Watched::new(line, move || {
-            let (connector, address) = (self.clone(), address.clone());
-            Box::pin(async move { connector.until_silent(&address).await })
+            let (connector, address, hop) = (self.clone(), address.clone(), hop.clone());
+            Box::pin(async move {
+                tokio::select! {
+                    () = connector.until_silent(&address) => {}
+                    () = hop.until_broken() => {}
+                }
+            })
         }))
     }
 
@@ -160,15 +176,21 @@ impl Connector {
         }
     }
 
-    /// Completes when an instance other than `old` leads. While no leader is elected, `old` may still come back.
+    /// Completes when an instance other than `old` leads, or none has for a long time. Until then, `old` may come back.
     async fn until_replaced(self: &Rc<Self>, target: &Target, old: &str) {
+        let mut failures = 0;
         for pause in std::iter::once(FIRST_CHECK).chain(std::iter::repeat(SILENCE_MAX)) {
             sleep(HEAD_START).await;
             // Another session may already have found a successor.
             if self.leaders.borrow().get(&target.cluster).is_none_or(|leader| leader == old) {
                 sleep(pause - HEAD_START).await;
             }
-            let Ok((leader, _)) = self.find(target).await else { continue };
+            let found = self.find(target).await;
+            failures = if found.is_ok() { 0 } else { failures + 1 };
+            if failures == LEADERLESS_CHECKS {
+                return;
+            }
+            let Ok((leader, _)) = found else { continue };
             // An instance of an external replica set may have two addresses.
             if leader != old && (target.is_formed || !self.leads(old).await) {
                 return;

@@ -22,7 +22,7 @@ use crate::storage::wal_options;
 /// The Raft group number in WAL records. An instance belongs to one group.
 pub(crate) const GROUP: u16 = 0;
 /// Log indexes that are skipped before a cluster's first entry. A receiver numbers the batches of a snapshot with them.
-const SNAPSHOT_INDEXES: u64 = 1 << 40;
+pub(crate) const SNAPSHOT_INDEXES: u64 = 1 << 40;
 
 /// The contents of the file `INSTANCE`: which member of which replica set owns the directory.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -14,6 +14,8 @@ use cairn_sql_session::{CancelFlag, Termination};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
+use crate::links::Hop;
+
 /// Interval of the checks, and the time limit of each.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const FAILURES_MAX: u32 = 5;
@@ -60,6 +62,41 @@ impl Forwarders {
         client
     }
 
+    /// Registers a coordinator's connection, which ends when its link breaks. The coordinator's own heartbeats do not
+    /// show that, because they continue through a relay.
+    pub(crate) fn register_on(&self, hop: Hop) -> Rc<ForwardedClient> {
+        let (name, mut by_instance) = (hop.to_string(), self.0.borrow_mut());
+        if !by_instance.contains_key(&name) {
+            let (all, name) = (self.clone(), name.clone());
+            tokio::task::spawn_local(async move {
+                while all.retain_open(&name, hop.has_broken()) {
+                    hop.probe();
+                    sleep(CHECK_INTERVAL / 2).await;
+                }
+            });
+        }
+        let client = Rc::new(ForwardedClient::default());
+        by_instance.entry(name).or_default().push(Rc::downgrade(&client));
+        client
+    }
+
+    /// Forgets an instance's closed connections, and ends the others if it is lost. Returns whether any remain.
+    fn retain_open(&self, instance: &str, is_lost: bool) -> bool {
+        let mut by_instance = self.0.borrow_mut();
+        let Some(clients) = by_instance.get_mut(instance) else { return false };
+        clients.retain(|client| client.strong_count() > 0);
+        if is_lost && !clients.is_empty() {
+            let connections = clients.len();
+            tracing::warn!(%instance, connections, "instance not responding; ending its forwarded connections");
+            clients.drain(..).filter_map(|client| client.upgrade()).for_each(|client| client.end());
+        }
+        let is_empty = clients.is_empty();
+        if is_empty {
+            by_instance.remove(instance);
+        }
+        !is_empty
+    }
+
     async fn monitor(self, instance: String, responds: impl AsyncFn() -> bool) {
         let mut failures = 0;
         let registered = || self.0.borrow().get(&instance).map_or(0, Vec::len);
@@ -68,16 +105,7 @@ impl Forwarders {
             let (responded, ()) = tokio::join!(timeout(CHECK_INTERVAL, responds()), sleep(CHECK_INTERVAL));
             // A new connection shows that the instance has resumed since the check.
             failures = if responded.unwrap_or(false) || registered() > before { 0 } else { failures + 1 };
-            let mut by_instance = self.0.borrow_mut();
-            let Some(clients) = by_instance.get_mut(&instance) else { return };
-            clients.retain(|client| client.strong_count() > 0);
-            if failures >= FAILURES_MAX && !clients.is_empty() {
-                let connections = clients.len();
-                tracing::warn!(%instance, connections, "instance not responding; ending its forwarded connections");
-                clients.drain(..).filter_map(|client| client.upgrade()).for_each(|client| client.end());
-            }
-            if clients.is_empty() {
-                by_instance.remove(&instance);
+            if !self.retain_open(&instance, failures >= FAILURES_MAX) {
                 return;
             }
         }

@@ -115,7 +115,8 @@ impl Gateways {
             };
             let Waiting { mut incoming, .. } = newest;
             // An older coordinator cannot read the newer answers.
-            let answer = match (incoming.hello.reads_client, incoming.hello.access.is_some()) {
+            let reads_client = incoming.hello.release.version().has(cairn_sql_session::Feature::CLIENT_ADDRESSES);
+            let answer = match (reads_client, incoming.hello.access.is_some()) {
                 (true, _) => Answer::Client(policies.to_vec(), client),
                 (false, true) => Answer::Policies(policies.to_vec()),
                 (false, false) => Answer::Welcome,

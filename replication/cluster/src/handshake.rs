@@ -13,12 +13,11 @@
 use std::pin::Pin;
 use std::time::Duration;
 
-use cairn_base::seam::{Clock, SystemClock};
+use cairn_base::seam::SteadyTime;
 use cairn_raft::Member;
 use cairn_sql_session::AccessPolicy;
 use cairn_sql_wire::{ClientAddress, TcpTransport};
 use serde::{Deserialize, Serialize};
-use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
@@ -29,13 +28,15 @@ use crate::credentials::Credentials;
 use crate::directory::BackupPart;
 use crate::frames::{self, HANDSHAKE_BYTES_MAX, Kind};
 use crate::hosted::{ShardRequest, split_address};
+use crate::links::{self, Hop};
 use crate::status::Status;
+use crate::version::Release;
 
 /// The version of the peer protocol.
 const PROTOCOL: u32 = 1;
 /// The version of a connection to a hosted member. An earlier release refuses it instead of answering in its place.
 const HOSTED_PROTOCOL: u32 = 2;
-/// Time limit for connecting, and for each step of the authentication.
+/// Time limit for each step of the authentication.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// An instance whose clock differs by more is rejected. Replication does not depend on wall clocks, but `now()` does.
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(3_600);
@@ -59,33 +60,11 @@ pub(crate) struct Hello {
     /// The client that the sender forwards. Absent if the sender predates this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) client: Option<ClientAddress>,
-    /// Whether the sender can read [`Answer::Client`].
-    #[serde(default)]
-    pub(crate) reads_client: bool,
-    /// Whether the sender's release lets every instance coordinate.
-    #[serde(default)]
-    pub(crate) coordinates: bool,
-    /// Whether the sender can read indexes of key format 2.
-    #[serde(default)]
-    pub(crate) reads_key_format_2: bool,
-    /// The newest key format that the sender can read. Releases before format 3 omit it.
-    #[serde(default)]
-    pub(crate) key_format: Option<u32>,
-    /// Whether the sender enforces all constraints of remote tables that only coordinators check.
-    #[serde(default)]
-    pub(crate) enforces_constraints: bool,
-    /// Whether the sender reads shared placements, split buckets and moves with cursors.
-    #[serde(default)]
-    pub(crate) reads_placement_format_2: bool,
-    /// Whether the sender, as leader, drops the shards' unused copies of types and routines.
-    #[serde(default)]
-    pub(crate) reads_copy_records: bool,
-    /// Whether the sender can load a snapshot with history.
-    #[serde(default)]
-    pub(crate) reads_history: bool,
-    /// Whether the sender's release can run and reach hosted shards.
-    #[serde(default)]
-    pub(crate) hosts_shards: bool,
+    #[serde(flatten)]
+    pub(crate) release: Release,
+    /// Whether another instance relays the connection.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_relayed: bool,
     /// The part of the receiver's address after the slash, if it runs inside the listening instance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) hosted: Option<String>,
@@ -102,15 +81,19 @@ pub(crate) struct Hello {
 }
 
 impl Hello {
+    /// Returns whether the sender is a member, or wants to become one.
+    pub(crate) fn is_from_instance(&self) -> bool {
+        self.from != 0 || matches!(self.request, Request::Join(_))
+    }
+
     /// Returns an error if the sender is an instance whose clock is too far off. The clocks of commands are not
     /// checked.
     fn clock_skew_error(&self) -> Option<String> {
-        let is_instance = self.from != 0 || matches!(self.request, Request::Join(_));
-        let now = SystemClock::new().wall_micros();
+        let now = SteadyTime::system_micros();
         let skew = Duration::from_micros(now.abs_diff(self.clock));
         let direction = if self.clock > now { "ahead of" } else { "behind" };
         let minutes = skew.as_secs() / 60;
-        (is_instance && skew > CLOCK_SKEW_MAX).then(|| {
+        (self.is_from_instance() && skew > CLOCK_SKEW_MAX).then(|| {
             format!(
                 "the clock of the connecting instance is {minutes} minutes {direction} that of its peer: \
                  synchronize the clocks"
@@ -203,6 +186,8 @@ pub(crate) enum Service {
     LoadReports,
     /// The error with which an instance stops.
     Failure(crate::status::notes::Failure),
+    /// A TCP connection to the instance at this address, which the sender cannot reach.
+    Relay(String),
 }
 
 /// The arguments of `cairn tier`.
@@ -328,14 +313,6 @@ impl HandshakeError {
     }
 }
 
-/// Sets `TCP_NODELAY` and keepalives on a peer connection. If the other machine loses power, the connection fails after
-/// twenty seconds, which ends the session on it and releases that session's locks.
-pub(crate) fn tune(tcp: &TcpStream) -> std::io::Result<()> {
-    tcp.set_nodelay(true)?;
-    let keepalive = TcpKeepalive::new().with_time(Duration::from_secs(10)).with_interval(Duration::from_secs(2));
-    SockRef::from(tcp).set_tcp_keepalive(&keepalive.with_retries(5))
-}
-
 fn not_listening(address: &str) -> String {
     format!("no instance listens at {address}")
 }
@@ -385,9 +362,8 @@ pub(crate) fn dial<'a>(
             ))
         };
         let (host, hosted) = split_address(address);
-        let connected = timeout(HANDSHAKE_TIMEOUT, TcpStream::connect(host)).await;
-        let tcp = connected.map_err(|_| lost(std::io::ErrorKind::TimedOut.into()))?.map_err(lost)?;
-        tune(&tcp).map_err(lost)?;
+        let (tcp, is_relayed) = links::connect(host, credentials).await.map_err(lost)?;
+        links::tune(&tcp).map_err(lost)?;
         let mut stream = match &credentials.tls {
             None => TcpTransport::Open(tcp),
             Some(tls) => {
@@ -412,7 +388,7 @@ pub(crate) fn dial<'a>(
         let nonce = random();
         let proof = credentials.secret.prove("connects", &[challenge.as_ref(), nonce.as_bytes()]);
         let cluster = cluster.map(str::to_owned);
-        let clock = SystemClock::new().wall_micros();
+        let clock = SteadyTime::system_micros();
         let hello = Hello {
             protocol: if hosted.is_some() { HOSTED_PROTOCOL } else { PROTOCOL },
             hosted: hosted.map(str::to_owned),
@@ -425,15 +401,8 @@ pub(crate) fn dial<'a>(
             )
             .then(|| credentials.access.clone()),
             client: credentials.client,
-            reads_client: true,
-            coordinates: true,
-            reads_key_format_2: true,
-            key_format: Some(cairn_sql_session::KEY_FORMAT),
-            enforces_constraints: true,
-            reads_placement_format_2: true,
-            reads_copy_records: true,
-            hosts_shards: true,
-            reads_history: true,
+            release: Release::CURRENT,
+            is_relayed,
             arbiter_of: arbiter_of.map(str::to_owned),
             service: credentials.service.clone(),
             request,
@@ -443,8 +412,13 @@ pub(crate) fn dial<'a>(
         };
         let hello = serde_json::to_vec(&hello).map_err(|error| HandshakeError::Lost(error.to_string()))?;
         frames::write(&mut stream, Kind::Hello, &hello).await.map_err(lost)?;
-        // There is no time limit, because some requests take long.
-        let (_, reply) = frames::read_up_to(&mut stream, HANDSHAKE_BYTES_MAX).await.map_err(lost)?;
+        // Some requests take long, so only a broken link ends this wait.
+        let hop = Hop::of(&stream);
+        let (_, reply) = tokio::select! {
+            biased;
+            reply = frames::read_up_to(&mut stream, HANDSHAKE_BYTES_MAX) => reply.map_err(lost)?,
+            () = hop.until_broken() => return Err(lost(std::io::ErrorKind::TimedOut.into())),
+        };
         let Reply { answer, proof } = serde_json::from_slice(&reply).map_err(|_| invalid())?;
         match answer {
             Answer::Refused(reason) => return Err(HandshakeError::Refused(reason)),
@@ -474,6 +448,8 @@ impl Incoming {
             None => TcpTransport::Open(tcp),
             Some(tls) => match timeout(HANDSHAKE_TIMEOUT, tls.accept(tcp)).await.ok()? {
                 Ok(stream) => stream,
+                // A probe of the link sends nothing.
+                Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => return None,
                 Err(error) => {
                     tracing::warn!(%error, "rejected a peer connection without a certificate of this cluster");
                     return None;

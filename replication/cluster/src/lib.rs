@@ -29,9 +29,9 @@
 //! ## Reading order
 //!
 //! 1. Startup: `member`, `bootstrap`, `directory`, `node`.
-//! 2. Connections between instances: `frames`, `handshake`, `credentials` (with `secret`, `tls` and `certificates`),
-//!    `transport`, `peer_listener`, `leader_lookup`.
-//! 3. Replication: `replica`, `lease`, `deposed`, `snapshot`, `follower_reads`.
+//! 2. Connections between instances: `links`, `frames`, `handshake`, `version`, `credentials` (with `secret`, `tls` and
+//!    `certificates`), `transport`, `peer_listener`, `leader_lookup`.
+//! 3. Replication: `replica`, `lease`, `deposed`, `snapshot`, `follower_reads`, `vitals`, `clock_guard`.
 //! 4. Clients: `router`, `endpoint`, `accepted`, `forwarded`, `access`, `access_sync`. A standalone server also uses
 //!    `endpoint`, `access` and `remote`.
 //! 5. Tiers: `placement`, `remote`, `connector`, `watched`, `gateway`, `catalog_lease`, `hosted`.
@@ -48,6 +48,7 @@ mod balancer;
 mod bootstrap;
 mod catalog_lease;
 pub mod certificates;
+mod clock_guard;
 mod command;
 mod connector;
 mod credentials;
@@ -66,6 +67,7 @@ pub mod hosted;
 mod hosted_arbiter;
 mod leader_lookup;
 mod lease;
+mod links;
 mod load_reports;
 mod member;
 mod node;
@@ -85,12 +87,16 @@ mod status;
 pub mod storage;
 mod tls;
 mod transport;
+mod version;
+mod vitals;
 mod wal_sender;
 mod watched;
 
 #[doc(hidden)]
 pub use accepted::accept_clients;
 pub use access::AccessControl;
+#[doc(hidden)]
+pub use command::recovery_plan;
 pub use command::{Command, StatusReport, WARNING, block_on, command, is_uuid, status_report};
 pub use credentials::Credentials;
 pub use deposed::Deposed;
@@ -114,6 +120,8 @@ pub use replica::{Recovered, Replica, ReplicaParts};
 pub use status::notes::report_failure;
 pub use status::{Health, Instance, Status};
 pub use transport::Packet;
+#[doc(hidden)]
+pub use vitals::{MachineVitals, Vitals};
 pub use wal_sender::KEEPALIVE_INTERVAL;
 pub use watched::Watched;
 

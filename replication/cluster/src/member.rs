@@ -253,6 +253,8 @@ impl Membership {
             tokio::task::spawn_local(peers.clone().maintain_hosted_shards());
         }
         tokio::task::spawn_local(peers.clone().balance());
+        tokio::task::spawn_local(peers.clone().survey());
+        crate::vitals::start(&replica, &own.peer);
         // The listener also runs during a shutdown, for the leadership transfer. It ends with the node's runtime.
         match listener {
             Listener::Port(listener) => drop(tokio::task::spawn_local(peers.listen(listener))),

@@ -60,10 +60,10 @@ impl PeerListener {
             }
             Some(Release::Member(others)) if has_rows && others.len() < wanted as usize => Answer::Done(format!(
                 "done\n{WARNING}the rows of {set_name} now have {} of {wanted} replicas. Start another instance with \
-                 --tier {} and --peer. To remove the whole replica set, run `cairn weight {set_name} 0` and wait until \
+                 {}--peer. To remove the whole replica set, run `cairn weight {set_name} 0` and wait until \
                  its rows have moved before you expel more instances.",
                 others.len(),
-                set.tier
+                crate::status::recovery_plan::tier_option(&set.tier)
             )),
             _ => Answer::Welcome,
         })

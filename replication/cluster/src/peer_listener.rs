@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cairn_config::REPLICATION_FACTOR_MAX;
 use cairn_raft::{HistoryEnd, Member};
-use cairn_sql_session::Core;
+use cairn_sql_session::{ClusterVersion, Core, Feature};
 use cairn_sql_wire::{ClientAddress, Stream, TcpTransport};
 use rand::seq::IndexedRandom;
 use tokio::net::{TcpListener, TcpStream};
@@ -20,9 +20,11 @@ use crate::error::{BoxError, Refusal};
 use crate::frames::{self, Kind};
 use crate::handshake::{Answer, Hello, Incoming, InstanceInfo, Request, Service};
 use crate::hosted_arbiter::{HostedArbiters, is_hosted};
+use crate::links::{self, Hop};
 use crate::operations::would_lose_majority;
 use crate::replica::Replica;
 use crate::status::Status;
+use crate::status::machines::MachineReport;
 use crate::transport::{Packet, packet};
 use crate::{accepted, access_sync, backup_points, catalog_lease, follower_reads, placement, snapshot, wal_sender};
 
@@ -70,7 +72,7 @@ impl PeerListener {
 
     async fn handle(&self, stream: TcpStream) {
         // This fails only if the connection is already closed, which the handshake detects.
-        let _ = crate::handshake::tune(&stream);
+        let _ = links::tune(&stream);
         let Some(mut incoming) = Incoming::accept(stream, &self.credentials).await else { return };
         match incoming.hello.hosted.take() {
             Some(name) => self.route_to_shard(&name, incoming).await,
@@ -110,6 +112,7 @@ impl PeerListener {
                     };
                     incoming.answer(answer).await;
                 }
+                Service::Relay(target) => links::relay(&target, incoming).await,
                 Service::Balancer(order) => incoming.answer(self.obey(order).await).await,
                 Service::Failure(failure) => {
                     self.failures.record(failure);
@@ -152,23 +155,14 @@ impl PeerListener {
         incoming.audit = self.replica.audit_log().and_then(|log| AuditedCommand::of(log, &request, &incoming));
         match request {
             Request::Messages(address) => {
-                let key_format = incoming.hello.key_format.unwrap_or(1 + u32::from(incoming.hello.reads_key_format_2));
-                self.replica.key_formats.borrow_mut().insert(from, key_format);
-                self.replica
-                    .catalog_lease
-                    .enforces_constraints
-                    .borrow_mut()
-                    .insert(from, incoming.hello.enforces_constraints);
-                let placement_readers = &self.replica.catalog_lease.reads_placement_format_2;
-                placement_readers.borrow_mut().insert(from, incoming.hello.reads_placement_format_2);
-                let record_readers = &self.replica.catalog_lease.reads_copy_records;
-                record_readers.borrow_mut().insert(from, incoming.hello.reads_copy_records);
+                let version = incoming.hello.release.version();
+                let _connected = self.replica.versions.connect(from, version);
                 let source = access_sync::source(&self.identity.cluster, from);
                 let _declared =
                     incoming.hello.access.take().map(|policy| self.replica.router.access.declare(source, policy));
                 incoming.answer(Answer::Welcome).await;
                 self.replica.transport.learn_address(from, address);
-                if let Err(error) = self.take_messages(from, &mut incoming.stream).await {
+                if let Err(error) = self.take_messages(from, version, &mut incoming.stream).await {
                     tracing::debug!(member = from, %error, "incoming Raft connection closed");
                 }
             }
@@ -194,14 +188,20 @@ impl PeerListener {
             Request::RemoteSession => match self.replica.router.participant_endpoint() {
                 Some(endpoint) => {
                     incoming.answer(Answer::Welcome).await;
-                    endpoint.serve(Stream::Tcp(incoming.stream));
+                    // A relay ends the connection itself when one of its links breaks.
+                    let Hello { address: origin, is_relayed, .. } = incoming.hello;
+                    let hop = Hop::to_peer(&origin).filter(|_| !is_relayed);
+                    let watched = hop.map(|hop| self.replica.router.forwarders.register_on(hop));
+                    let stream = Stream::Tcp(incoming.stream);
+                    let address = ClientAddress::of(&stream);
+                    endpoint.serve_forwarded(stream, address, watched, &[]);
                 }
                 None => incoming.answer(self.redirect()).await,
             },
             // A leader that cannot serve clients yet may need this member to catch up before it can commit.
             Request::Snapshot if self.replica.leads() => {
                 incoming.answer(Answer::Welcome).await;
-                let with_history = from != 0 && incoming.hello.reads_history;
+                let with_history = from != 0 && incoming.hello.release.version().has(Feature::SNAPSHOT_HISTORY);
                 if let Err(reason) = snapshot::send(&self.replica, from, with_history, &mut incoming.stream).await {
                     tracing::warn!(member = from, %reason, "cannot send a snapshot; the receiver will retry");
                 }
@@ -252,6 +252,9 @@ impl PeerListener {
                 let mut status = self.status(!is_forwarded).await;
                 let notes = self.core_count_notes(&status).await;
                 status.notes.extend(notes);
+                if !is_forwarded && from == 0 {
+                    status.collect_machines(&self.credentials).await;
+                }
                 incoming.answer(Answer::Status(Box::new(status))).await;
             }
             Request::TransferLeadership(transfer) => {
@@ -316,7 +319,9 @@ impl PeerListener {
         if self.is_foreign(&incoming.hello) {
             return Some(format!("{name} belongs to a different cluster that is also named {cluster_name}"));
         }
-        if let Some(reason) = self.replica.catalog_lease.refusal(&incoming.hello) {
+        if incoming.hello.is_from_instance()
+            && let Some(reason) = self.replica.versions.refusal(incoming.hello.release.version())
+        {
             return Some(reason);
         }
         if self.is_too_old_for_shards(&incoming.hello) {
@@ -330,9 +335,18 @@ impl PeerListener {
         Answer::Redirect(self.replica.router.leader())
     }
 
-    async fn take_messages(&self, from: u64, stream: &mut TcpTransport) -> Result<(), BoxError> {
+    async fn take_messages(
+        &self,
+        from: u64,
+        version: ClusterVersion,
+        stream: &mut TcpTransport,
+    ) -> Result<(), BoxError> {
         loop {
             let (kind, payload) = frames::read(stream).await?;
+            // This instance may have learned the cluster version after it accepted the connection.
+            if let Some(reason) = self.replica.versions.refusal(version) {
+                return Err(reason.into());
+            }
             if kind == Kind::Messages as u8 {
                 let packet = packet(from, payload)?;
                 self.packets.send(packet).await?;
@@ -367,6 +381,7 @@ impl PeerListener {
         status.number.clone_from(&self.identity.cluster);
         status.reporter.clone_from(&self.identity.name);
         status.hosts_shards = true;
+        status.machine = Some(MachineReport::of(&self.replica));
         status.cores = self.replica.node.shard_routes().and_then(|routes| routes.cores.get().copied());
         status.is_closed = self.replica.core().is_none();
         status.keeps_leader = self.kept_term.get() == Some(status.term);
@@ -381,7 +396,9 @@ impl PeerListener {
     /// each other in `cluster.tiers`.
     pub(crate) async fn status(&self, with_tiers: bool) -> Status {
         let mut status = self.local_status();
+        status.machine = None;
         if let Some(core) = self.replica.core() {
+            status.cluster_version = Some(self.replica.versions.required());
             status.notes.extend(core.rebalancing_notes());
             status.rebalancing = core.rebalancing();
             status.holdings = Some(core.holdings());
@@ -394,6 +411,7 @@ impl PeerListener {
                 status.notes.extend(self.failures.notes(&status));
                 if self.balances() {
                     status.notes.extend(status.layout_notes());
+                    status.awaits_arbiter = status.awaiting_arbiters();
                 }
             }
         }

@@ -18,6 +18,7 @@ use crate::Error;
 use crate::directory::{self, Identity};
 use crate::handshake::random;
 use crate::hosted::shard_directories;
+use crate::hosted_arbiter::is_hosted;
 use crate::storage::wal_options;
 
 /// Describes the instance's log and the consequences of a recovery. With `force`, also performs it.
@@ -118,13 +119,14 @@ pub fn wall_time(at: Timestamp) -> Option<chrono::DateTime<chrono::Utc>> {
 
 fn describe(identity: &Identity, history: &Restoring) -> String {
     let (last, term, committed) = history.end();
-    let others = history.members().present().filter(|member| member.id != identity.id);
+    let others = history.members().present().filter(|member| member.id != identity.id && !is_hosted(&member.peer));
     let others: Vec<&str> = others.map(|member| member.name.as_str()).collect();
     let newest = history.newest().and_then(|batch| wall_time(RecordView::parse(&batch).ok()?.at()));
     let newest = newest.map_or_else(String::new, |at| format!(", committed at {}", at.format("%Y-%m-%d %H:%M:%S UTC")));
     let Identity { name, cluster_name, .. } = identity;
+    let entry = last.checked_sub(directory::SNAPSHOT_INDEXES).unwrap_or(last);
     let mut text = format!(
-        "The log of instance {name} of cluster {cluster_name} ends at entry {last} of term {term}{newest}.\n\nIf you \
+        "The log of instance {name} of cluster {cluster_name} ends at entry {entry} of term {term}{newest}.\n\nIf you \
          recover this instance:\n- Commits that other instances acknowledged after that entry are lost. If several \
          directories remain, use the one with the highest term, and among those the one with the highest entry."
     );

@@ -13,7 +13,6 @@
 mod transfer;
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,6 +44,8 @@ use crate::router::Router;
 use crate::snapshot::Received;
 use crate::status::Status;
 use crate::transport::{Packet, Transport};
+use crate::version::Versions;
+use crate::vitals::{LastStall, MachineVitals};
 use crate::{Error, TICK};
 
 /// Ticks for which a leader retains log entries for a member that fetches a snapshot: one hour.
@@ -98,8 +99,9 @@ pub struct Replica {
     note: LogNote,
     pub(crate) tiers: Rc<RemoteSets>,
     pub(crate) catalog_lease: CatalogLease,
-    /// For each member that has connected, the newest key format that its release reads.
-    pub(crate) key_formats: RefCell<BTreeMap<u64, u32>>,
+    pub(crate) versions: Versions,
+    pub(crate) last_stall: LastStall,
+    pub(crate) survey: RefCell<Arc<[MachineVitals]>>,
     /// The lease as the leader's reader cores see it.
     shared_lease: RefCell<Option<Arc<SharedLease>>>,
     /// A received snapshot supersedes the engines and the log, so the replica takes no further part in Raft.
@@ -170,7 +172,9 @@ impl Replica {
             note,
             tiers,
             catalog_lease: CatalogLease::default(),
-            key_formats: RefCell::default(),
+            versions: Versions::default(),
+            last_stall: LastStall::default(),
+            survey: RefCell::default(),
             shared_lease: RefCell::default(),
             is_superseded: Cell::new(false),
         })
@@ -442,16 +446,6 @@ impl Replica {
         Ok(true)
     }
 
-    fn common_key_format(&self) -> Option<u32> {
-        let (group, formats) = (self.group(), self.key_formats.borrow());
-        group
-            .members()
-            .present()
-            .filter(|member| !member.arbiter)
-            .filter_map(|member| formats.get(&member.id).copied())
-            .min()
-    }
-
     /// Opens the database for writing and starts to serve clients.
     fn lead(self: &Rc<Self>) -> Result<(), Error> {
         let Stage::Follower(followed) = self.stage.replace(Stage::Between) else { return Ok(()) };
@@ -461,7 +455,9 @@ impl Replica {
         self.serving_term.set(self.group.borrow().status().term);
         lease.bind_to(&core);
         let replica = Rc::downgrade(self);
-        core.watch_key_formats(Box::new(move || replica.upgrade()?.common_key_format()));
+        core.watch_replica_versions(Box::new(move || {
+            replica.upgrade().and_then(|own| own.versions.oldest_replica(&own.group()))
+        }));
         catalog_lease::grant(self, &core, lease, self.serving_term.get())?;
         self.shared_lease.replace(shared_lease);
         crate::access_sync::maintain(self, &core);

@@ -23,6 +23,7 @@ use crate::forwarded::{ForwardedClient, Forwarders};
 use crate::gateway::Gateways;
 use crate::handshake::{Answer, Request, dial};
 use crate::leader_lookup::LEADER_WAIT;
+use crate::links::Hop;
 use crate::replica::Replica;
 
 /// Interval at which a waiting client checks for a leader.
@@ -49,8 +50,8 @@ pub(crate) struct Router {
     /// Connections to the coordinator, if this replica set stores a tier of another database.
     pub(crate) gateways: Gateways,
     pub(crate) accepted: AcceptedSessions,
-    /// The followers that forward clients to this leader.
-    forwarders: Forwarders,
+    /// The followers that forward clients to this leader, and the coordinators with sessions on it.
+    pub(crate) forwarders: Forwarders,
     /// Whether clients may be relayed to another database. An instance of the default tier always serves its own.
     is_tier: bool,
     /// Whether a database placed this instance. It then serves no client itself, even before a coordinator connects.
@@ -219,7 +220,9 @@ impl Router {
                 // Nothing has been read from the client yet, so a failed attempt can be repeated.
                 if let Ok((mut onward, Answer::Welcome)) = dial(&leader, &credentials, identity, request).await {
                     // Either side may close the connection at any time.
+                    let hop = Hop::of(&onward);
                     tokio::select! {
+                        () = hop.until_broken() => return,
                         _ = tokio::io::copy_bidirectional(&mut stream, &mut onward) => return,
                         () = self.until_leader_replaced(&leader) => return,
                     }

@@ -22,6 +22,7 @@ use cairn_raft::codec::{
     Malformed, RaftMessage, Reader, is_append, is_heartbeat, is_heartbeat_response, put_message, take_message,
 };
 use cairn_sql_wire::TcpTransport;
+use socket2::SockRef;
 use tokio::io::AsyncReadExt;
 use tokio::sync::{mpsc, oneshot};
 
@@ -42,6 +43,8 @@ const PACKET_BYTES: usize = 256 << 10;
 const BUSY_MIN: Duration = Duration::from_millis(150);
 /// ... but not older than this. A core that hangs must cause an election.
 const BUSY_MAX: Duration = Duration::from_secs(20);
+/// A connection is opened again when its data stays unacknowledged for this long. TCP's own pauses grow to minutes.
+const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(3);
 /// A heartbeat is obsolete once the core has ticked for this long without sending a newer one.
 const HEARTBEAT_AGE_MAX: Duration = Duration::from_secs(1);
 
@@ -262,6 +265,7 @@ impl Lane {
     }
 
     async fn send_loop(&self, stream: &mut TcpTransport, messages: &mut mpsc::Receiver<Outgoing>) -> io::Result<()> {
+        SockRef::from(stream.tcp()).set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX))?;
         let (mut incoming, mut outgoing) = tokio::io::split(stream);
         let mut waiting = Vec::new();
         let mut packet = Vec::new();

@@ -50,6 +50,8 @@ pub mod change_log;
 #[doc(hidden)]
 pub mod changes;
 pub mod check_text;
+#[doc(hidden)]
+pub mod cluster_version;
 pub mod collation;
 mod column_acl;
 pub mod comment;

@@ -235,10 +235,10 @@ impl Core {
         LeaseServer::new(self.inner.clone(), term, instances)
     }
 
-    /// Gives a new leader the function that returns the newest key format which the other replicas read.
+    /// Gives a new leader the function that returns the version and address of the oldest other replica.
     #[doc(hidden)]
-    pub fn watch_key_formats(&self, common: Box<dyn Fn() -> Option<u32>>) {
-        self.inner.replica_key_format.get_or_init(|| common);
+    pub fn watch_replica_versions(&self, oldest: Box<dyn Fn() -> Option<(crate::ClusterVersion, String)>>) {
+        lease::watch_replica_versions(&self.inner, oldest);
     }
 
     /// Sets the snapshot for the reader core's next statement. `schema_changed` means that DDL has committed since the
@@ -282,6 +282,12 @@ impl Core {
     #[inline]
     pub fn is_used(&self, set_name: &str) -> bool {
         self.inner.is_used(set_name)
+    }
+
+    /// Returns whether a table has rows on a replica set. Unlike [`Self::is_used`], this ignores uncollected changes.
+    #[doc(hidden)]
+    pub fn has_tables_on(&self, set_name: &str) -> bool {
+        !self.inner.databases_with_rows_on(set_name).is_empty()
     }
 
     /// Returns whether remote replica sets store tables or may do so.

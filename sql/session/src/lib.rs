@@ -60,6 +60,8 @@ pub use cairn_sql_audit::{Actor, AuditLog, Event, EventKind};
 pub use cairn_sql_binder::RemoteTier;
 pub use cairn_sql_catalog::CatalogError;
 pub use cairn_sql_catalog::access::{AccessPolicy, AccessRule, FirstRolePassword, InheritedRules, Policies};
+#[doc(hidden)]
+pub use cairn_sql_catalog::cluster_version::{ClusterVersion, Feature};
 pub use cairn_sql_catalog::cumulative::{
     CumulativeStatistics, Histogram, HistogramSnapshot, Metric, ShardCounter, ShardCounters, prometheus_text,
 };
@@ -92,6 +94,8 @@ pub use cairn_sql_exec::core::replica_sets::PeerConnection;
 pub use cairn_sql_exec::core::standby::OpenFollowerError;
 pub use cairn_sql_exec::core::{CoreConfig, EngineEntry, LocalFuture, from_postgres_micros, to_postgres_micros};
 pub use cairn_sql_exec::failure::Failure;
+#[doc(hidden)]
+pub use cairn_sql_exec::lease::stored_cluster_version;
 #[doc(hidden)]
 pub use cairn_sql_exec::lease::{LeaseHolder, LeaseServer, Profile};
 pub use cairn_sql_exec::plan::prepared::Columns;

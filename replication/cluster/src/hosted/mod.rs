@@ -165,7 +165,7 @@ impl PeerListener {
 
     /// Returns whether the sender wants to join a cluster with hosted shards, which its release cannot reach.
     pub(crate) fn is_too_old_for_shards(&self, hello: &Hello) -> bool {
-        !hello.hosts_shards
+        !hello.release.version().has(cairn_sql_session::Feature::HOSTED_SHARDS)
             && matches!(hello.request, Request::Join(_))
             && self.replica.core().is_some_and(|core| core.replica_sets().iter().any(|it| hosted_number(it).is_some()))
     }

@@ -32,8 +32,8 @@ impl Status {
             let health = set.problem(&[])?.health;
             Some(if set.holds_no_rows { health.min(Health::Degraded) } else { health })
         };
-        let rebalancing = self.rebalancing_problems().map(|problem| problem.health);
-        self.replica_sets().filter_map(of_set).chain(rebalancing).max().unwrap_or(Health::Healthy)
+        let others = self.cluster_problems().map(|problem| problem.health);
+        self.replica_sets().filter_map(of_set).chain(others).max().unwrap_or(Health::Healthy)
     }
 
     /// Returns why this replica set has no leader, or `None` if it has one.
@@ -64,7 +64,17 @@ impl Status {
         Some(Problem { code, health, message })
     }
 
-    pub(super) fn rebalancing_problems(&self) -> impl Iterator<Item = Problem> {
+    /// Returns the problems other than the most serious one of each replica set.
+    pub(super) fn cluster_problems(&self) -> impl Iterator<Item = Problem> {
+        let arbiters = self.awaits_arbiter.iter().map(|set| Problem {
+            code: "arbiter_pending",
+            health: Health::Degraded,
+            message: format!("{set} is getting an arbiter. Stop neither of its replicas until then."),
+        });
+        self.machine_problems().into_iter().chain(arbiters).chain(self.rebalancing_problems())
+    }
+
+    fn rebalancing_problems(&self) -> impl Iterator<Item = Problem> {
         self.rebalancing.iter().filter(|tier| tier.state == "failed").map(|tier| Problem {
             code: "rebalancing_failed",
             health: Health::Degraded,
@@ -106,7 +116,7 @@ impl Status {
                 let survivor = self.most_advanced.as_ref().or(Some(&self.leader)).filter(|name| !name.is_empty());
                 let remedy = survivor.map_or_else(
                     || "restore a backup".to_owned(),
-                    |name| format!("stop {name} and run `cairn recover` on its data directory"),
+                    |name| format!("stop {name} and run `cairn recover` on its data directory; `cairn recover --plan` lists all steps"),
                 );
                 let message = format!(
                     "{offline}The majority is lost: {running} of {voters} voters running. Start the others again. If \

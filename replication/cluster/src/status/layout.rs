@@ -26,8 +26,8 @@ pub(crate) enum Change {
 
 impl Instance {
     /// Returns the address of the process that runs this member.
-    fn host(&self) -> &str {
-        self.address.split(['/', '#']).next().unwrap_or_default()
+    pub(super) fn host(&self) -> &str {
+        crate::links::host_of(&self.address)
     }
 
     /// Iterates over the keys and values of its failure domain.
@@ -78,7 +78,11 @@ impl<'s> Census<'s> {
 impl Status {
     /// Returns whether the group has a member with this ID.
     pub(crate) fn has_member(&self, id: u64) -> bool {
-        self.instances.iter().any(|member| member.number == id)
+        self.member(id).is_some()
+    }
+
+    pub(crate) fn member(&self, id: u64) -> Option<&Instance> {
+        self.instances.iter().find(|member| member.number == id)
     }
 
     /// Returns the next changes for the cluster whose primary replica set this is. At most one moves a leader.
@@ -114,7 +118,25 @@ impl Status {
                 "{name} stops if {key}={value} fails. Spread its replicas, and start an instance with --tier arbiter in another {key}."
             ))
         };
-        self.own_sets().enumerate().filter_map(note).collect()
+        // Only its leader knows all members of a replica set.
+        self.own_sets().enumerate().filter(|(_, set)| !set.leader.is_empty()).filter_map(note).collect()
+    }
+
+    /// Returns the replica sets that need both replicas only because the arbiter that they can have is not voting yet.
+    pub(crate) fn awaiting_arbiters(&self) -> Vec<String> {
+        let changes = self.layout_changes();
+        let is_awaiting = |set: &Self| {
+            let is_due = |(other, change): &(&Self, Change)| {
+                other.number == set.number && matches!(change, Change::AddArbiter { .. })
+            };
+            let arbiters = || set.instances.iter().filter(|member| member.arbiter);
+            set.copies_wanted == 2
+                && set.replicas_online() == 2
+                && !arbiters().any(|member| member.votes)
+                && (arbiters().next().is_some() || changes.iter().any(is_due))
+        };
+        let own = self.named_replica_sets().filter(|(_, set)| !set.is_external);
+        own.filter(|(_, set)| is_awaiting(set)).map(|(name, _)| name).collect()
     }
 
     /// Returns the address of each online instance that runs several per-core shards, with their number.

@@ -1,16 +1,20 @@
 //! Status of replica sets, as instances send it to each other and to `cairn status`. New fields need serde defaults.
 //!
-//! `probe` collects it when no leader is elected, `health` assesses it, and `report` formats it.
+//! `probe` collects it when no leader is elected, `machines` adds the state of each process, `health` assesses it, and
+//! `report` formats it. `recovery_plan` derives the steps after a permanent loss.
 
 mod health;
 pub(crate) mod layout;
+pub(crate) mod machines;
 pub(crate) mod notes;
 pub(crate) mod probe;
+pub(crate) mod recovery_plan;
 mod report;
 
 use cairn_raft::{Group, Role};
 use cairn_sql_session::{
-    InstanceOverview, Rebalancing, ReplicaSet, ReplicaSetContents, ReplicaSetOverview, SetInstance, instance_uuid,
+    ClusterVersion, InstanceOverview, Rebalancing, ReplicaSet, ReplicaSetContents, ReplicaSetOverview, SetInstance,
+    instance_uuid,
 };
 use serde::{Deserialize, Serialize};
 
@@ -86,6 +90,18 @@ pub struct Status {
     /// Tiers whose rows are due to move.
     #[serde(default)]
     pub(crate) rebalancing: Vec<Rebalancing>,
+    /// In a member's local status: the state of its process.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) machine: Option<machines::MachineReport>,
+    /// In the status of a cluster: all its processes.
+    #[serde(default)]
+    machines: Vec<machines::Machine>,
+    /// The replica sets whose arbiter the balancer has yet to add.
+    #[serde(default)]
+    pub(crate) awaits_arbiter: Vec<String>,
+    /// The cluster version, if the leader's release has one.
+    #[serde(default)]
+    pub(crate) cluster_version: Option<ClusterVersion>,
 }
 
 /// The status of one member.
@@ -277,10 +293,11 @@ impl Status {
         self.instances.iter().filter(|instance| instance.votes && !instance.arbiter && instance.online).count()
     }
 
-    /// Returns the addresses of the members, and those through which the reporter reaches the primary replica set.
+    /// Returns the addresses of the members, and the others that the reporter knows in its cluster.
     fn known_addresses(&self) -> Vec<String> {
         let members = self.instances.iter().map(|instance| &instance.address);
-        self.join_addresses.iter().flatten().chain(members).cloned().collect()
+        let of_cluster = self.machine.iter().flat_map(|machine| &machine.members);
+        self.join_addresses.iter().flatten().chain(members).chain(of_cluster).cloned().collect()
     }
 }
 

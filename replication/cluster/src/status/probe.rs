@@ -1,7 +1,7 @@
 //! Status of a replica set without a leader. Each running instance reports its local Raft state, and the reports are
 //! merged.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tokio::task::JoinSet;
@@ -12,7 +12,7 @@ use crate::credentials::Credentials;
 use crate::handshake::{Answer, Request, dial};
 
 /// An instance that takes longer to answer counts as offline.
-const TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the local reports of the instances that answer, in the order of `addresses`.
 pub(crate) async fn local_reports(credentials: &Credentials, addresses: &[String]) -> Vec<Status> {
@@ -43,33 +43,39 @@ pub(crate) async fn replica_set(credentials: &Credentials, addresses: &[String])
     merge(reports)
 }
 
-/// Finds the primary replica set from any instance. `None` if `peer` does not answer.
-///
-/// If `peer` belongs to a tier and the primary replica set has no leader, the result also lists the replica set of
-/// `peer`.
+/// Finds the replica sets from any instance, by following the addresses that the instances know. `None` if `peer` does
+/// not answer.
 pub(crate) async fn cluster(credentials: &Credentials, peer: &str) -> Option<Status> {
-    let own = replica_set(credentials, &[peer.to_owned()]).await?;
-    if own.join_addresses.is_none() {
-        return Some(own);
-    }
-    let (mut visited, mut next) = (BTreeSet::new(), own.known_addresses());
-    let mut primary = None;
-    while primary.is_none() && !next.is_empty() {
+    let (mut visited, mut next) = (BTreeSet::new(), vec![peer.to_owned()]);
+    let (mut groups, mut first) = (BTreeMap::<String, Vec<Status>>::new(), None);
+    while !next.is_empty() {
         visited.extend(next.iter().cloned());
         let reports = local_reports(credentials, &next).await;
-        if let Some(member) = reports.iter().find(|report| report.join_addresses.is_none()) {
-            primary = replica_set(credentials, &member.known_addresses()).await;
-        }
-        next = reports.iter().flat_map(Status::known_addresses).filter(|address| !visited.contains(address)).collect();
+        first = first.or_else(|| Some(reports.first()?.number.clone()));
+        let known = BTreeSet::from_iter(reports.iter().flat_map(Status::known_addresses));
+        next = known.into_iter().filter(|address| !visited.contains(address)).collect();
+        reports.into_iter().for_each(|report| groups.entry(report.number.clone()).or_default().push(report));
     }
+    let own = merge(groups.remove(&first?)?)?;
     // The Raft group of replica set `hot/1` in cluster `demo` is called `demo.hot.1`.
-    let (tier, (rest, number)) = (own.tier(), own.cluster.rsplit_once('.')?);
-    let tier = rest.rsplit('.').next().filter(|name| crate::default_shards::TIERS.contains(name)).unwrap_or(tier);
-    let cluster = rest.strip_suffix(&format!(".{tier}")).unwrap_or(rest);
-    let mut primary = primary.unwrap_or_else(|| Status::unknown(cluster.to_owned()));
-    let name = format!("{tier}/{number}");
-    primary.sets.push(own.renamed(name));
-    Some(primary)
+    let name_in_catalog = |set: &Status| {
+        let (rest, number) = set.cluster.rsplit_once('.')?;
+        let tier = rest.rsplit('.').next().filter(|name| crate::default_shards::TIERS.contains(name));
+        let tier = tier.unwrap_or(set.tier());
+        Some((rest.strip_suffix(&format!(".{tier}")).unwrap_or(rest).to_owned(), format!("{tier}/{number}")))
+    };
+    let cluster = if own.join_addresses.is_none() { own.cluster.clone() } else { name_in_catalog(&own)?.0 };
+    let (mut primary, mut sets) = (None, Vec::new());
+    // Another cluster may use the address of a former member.
+    for set in std::iter::once(own).chain(groups.into_values().filter_map(merge)) {
+        match name_in_catalog(&set).filter(|(of, _)| *of == cluster) {
+            _ if set.cluster == cluster => drop(primary.get_or_insert(set)),
+            Some((_, name)) => sets.push(set.renamed(name)),
+            None => {}
+        }
+    }
+    sets.sort_by(|one, other| one.cluster.cmp(&other.cluster));
+    Some(Status { sets, ..primary.unwrap_or_else(|| Status::unknown(cluster)) })
 }
 
 /// Returns the leader's report if there is one, or else the membership as the most advanced instance knows it.

@@ -5,12 +5,15 @@ use std::fmt::Write;
 use serde_json::{Map, Value, json};
 
 use super::health::{Health, Problem};
+use super::machines::{Machine, MachineReport};
 use super::{Instance, Status, UNKNOWN, copies};
+use crate::links::host_of;
 
 /// Changes only if a field is removed or changes its meaning.
 const JSON_VERSION: u32 = 1;
 const COLUMNS: [&str; 8] =
     ["instance", "role", "state", "behind", "iproto address", "pg address", "tier", "replica set"];
+const MACHINE_COLUMNS: [&str; 8] = ["machine", "release", "leads", "disk", "clock", "links", "lease", "can stop"];
 const TIERS_NOT_LISTED: &str =
     "Replica sets of tiers may be missing from this list: only the leader of the primary replica set knows them all.";
 
@@ -32,15 +35,18 @@ impl Status {
                 ]
             }));
         }
-        let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
-        let widths: Vec<usize> = (0..COLUMNS.len()).map(width).collect();
         let mut text = match self.leader.is_empty() {
             true => format!("cluster {}, no leader elected\n\n", self.cluster),
             false => format!("cluster {}, led by {} in term {}\n\n", self.cluster, self.leader, self.term),
         };
-        for row in &rows {
-            let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}"));
-            let _ = writeln!(text, "{}", cells.collect::<Vec<_>>().join("  ").trim_end());
+        text += &table(&rows);
+        if self.machines.len() > 1 {
+            let rows = self.machines.iter().map(|machine| self.machine_row(machine));
+            let _ = write!(
+                text,
+                "\n{}",
+                table(&Vec::from_iter([MACHINE_COLUMNS.map(str::to_owned)].into_iter().chain(rows)))
+            );
         }
         let notes = self.all_notes();
         if !notes.is_empty() {
@@ -61,8 +67,7 @@ impl Status {
         };
         let of_sets =
             self.named_replica_sets().filter_map(|(name, set)| Some(problem(Some(name), set.problem(&self.sets)?)));
-        let problems: Vec<Value> =
-            of_sets.chain(self.rebalancing_problems().map(|found| problem(None, found))).collect();
+        let problems: Vec<Value> = of_sets.chain(self.cluster_problems().map(|found| problem(None, found))).collect();
         let sets = self.named_replica_sets().enumerate().map(|(position, (name, set))| {
             let has_leader = !set.leader.is_empty();
             json!({
@@ -95,8 +100,56 @@ impl Status {
             "replicasets": sets.collect::<Vec<_>>(),
             "rebalancing": rebalancing.collect::<Vec<_>>(),
             "notes": self.all_notes(),
+            "cluster_version": self.cluster_version,
+            "awaiting_upgrade": self.waiting_features(),
+            "machines": self.machines.iter().map(|machine| self.machine_json(machine)).collect::<Vec<_>>(),
         });
         format!("{document:#}")
+    }
+
+    fn machine_row(&self, machine: &Machine) -> [String; 8] {
+        let known = |cell: Option<String>| {
+            machine.report().map_or(UNKNOWN.to_owned(), |_| cell.unwrap_or_else(|| "ok".to_owned()))
+        };
+        let broken = Vec::from_iter(self.broken_links_of(machine).iter().map(|(to, _)| to.name.clone()));
+        let release = machine.report().map_or(if machine.responds { "earlier" } else { UNKNOWN }, |it| &it.release);
+        let lease = |report: &MachineReport| report.has_lease.map_or("-", |has| if has { "ok" } else { "expired" });
+        [
+            machine.name.clone(),
+            release.to_owned(),
+            self.led_by(machine).len().to_string(),
+            known(machine.stalled_for().map(|wait| format!("stalled {} s", wait.as_secs()))),
+            known(machine.clock_error().map(|seconds| format!("{seconds:+.1} s"))),
+            known((!broken.is_empty()).then(|| format!("not to {}", broken.join(",")))),
+            machine.report().map_or(UNKNOWN, lease).to_owned(),
+            if self.depend_on(machine).is_empty() { "yes" } else { "no" }.to_owned(),
+        ]
+    }
+
+    fn machine_json(&self, machine: &Machine) -> Value {
+        let report = machine.report();
+        let link =
+            |(to, relay): (&Machine, Option<&Machine>)| json!({"to": to.name, "relay": relay.map(|it| &it.name)});
+        json!({
+            "name": machine.name,
+            "iproto_address": machine.address,
+            "responds": machine.responds,
+            "release": report.map(|report| &report.release),
+            "supported_version": report.map(|report| report.supports),
+            "leads": self.led_by(machine),
+            "disk_wait_seconds": report.map(|report| report.disk_wait.as_secs_f64()),
+            "clock_offset_seconds": machine.timed.as_ref().map(|timed| timed.clock_lead as f64 / 1e6),
+            "clock_step_seconds": report.map(|report| report.clock_step as f64 / 1e6),
+            "broken_links": self.broken_links_of(machine).into_iter().map(link).collect::<Vec<_>>(),
+            "catalog_lease": report.and_then(|report| report.has_lease),
+            "needed_by": self.depend_on(machine),
+        })
+    }
+
+    /// Returns the replica sets whose leader runs on this machine.
+    fn led_by(&self, machine: &Machine) -> Vec<String> {
+        let is_led = |set: &Self| set.leader_address().is_some_and(|leader| host_of(leader) == machine.address);
+        self.named_replica_sets().filter(|(_, set)| is_led(set)).map(|(name, _)| name).collect()
     }
 
     fn instance_json(&self, instance: &Instance) -> Value {
@@ -116,7 +169,7 @@ impl Status {
     }
 
     /// Returns all replica sets with their names in the views, the primary replica set first.
-    fn named_replica_sets(&self) -> impl Iterator<Item = (String, &Self)> {
+    pub(super) fn named_replica_sets(&self) -> impl Iterator<Item = (String, &Self)> {
         std::iter::once((self.primary_name(), self)).chain(self.sets.iter().map(|set| (set.cluster.clone(), set)))
     }
 
@@ -125,8 +178,9 @@ impl Status {
         instance.matched.map(|matched| self.last.saturating_sub(matched))
     }
 
-    fn all_notes(&self) -> Vec<&str> {
-        self.notes.iter().map(String::as_str).chain(self.leader.is_empty().then_some(TIERS_NOT_LISTED)).collect()
+    fn all_notes(&self) -> Vec<String> {
+        let incomplete = self.leader.is_empty().then(|| TIERS_NOT_LISTED.to_owned());
+        self.notes.iter().cloned().chain(self.upgrade_note()).chain(incomplete).collect()
     }
 
     fn verdict(&self) -> String {
@@ -135,9 +189,8 @@ impl Status {
             false => problem.message,
         });
         let of_set = |set: &Self| Some(format!("{}: {}", set.cluster, set.problem(&self.sets)?.message));
-        let rebalancing = self.rebalancing_problems().map(|problem| problem.message);
-        let problems: Vec<String> =
-            own.into_iter().chain(self.sets.iter().filter_map(of_set)).chain(rebalancing).collect();
+        let others = self.cluster_problems().map(|problem| problem.message);
+        let problems: Vec<String> = own.into_iter().chain(self.sets.iter().filter_map(of_set)).chain(others).collect();
         if !problems.is_empty() {
             return problems.join("\n");
         }
@@ -147,6 +200,18 @@ impl Status {
         let arbiter = if self.instances.iter().any(|one| one.arbiter && one.votes) { " and an arbiter" } else { "" };
         format!("All is well: {}{arbiter}{of_sets}.", copies(self.replicas_online()))
     }
+}
+
+/// Aligns the cells in columns.
+fn table<const N: usize>(rows: &[[String; N]]) -> String {
+    let widths: [usize; N] =
+        std::array::from_fn(|at| rows.iter().map(|row| row[at].chars().count()).max().unwrap_or(0));
+    let mut text = String::new();
+    for row in rows {
+        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}"));
+        let _ = writeln!(text, "{}", cells.collect::<Vec<_>>().join("  ").trim_end());
+    }
+    text
 }
 
 #[cfg(test)]

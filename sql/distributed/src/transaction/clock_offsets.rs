@@ -9,8 +9,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cairn_sql_exec::core::{Core, to_postgres_micros};
+use cairn_sql_catalog::cluster_version::Feature;
+use cairn_sql_exec::core::{Core, from_postgres_micros, to_postgres_micros};
 use cairn_sql_exec::layers::BoxFuture;
+use cairn_sql_exec::lease::cluster_has;
 use cairn_sql_exec::transaction::timestamps::{OFFSET_MAX, commit_wait_micros, set_commit_wait};
 use cairn_sql_types::{SqlError, SqlState};
 use futures::future::join_all;
@@ -118,13 +120,48 @@ fn measure_clocks_future(core: &Rc<Core>) -> BoxFuture<'_, Result<(), SqlError>>
                 .map(|(shard, clock)| core.timeout(TIMEOUT, request::<0>(core, shard, &mut clock.session, None, step))),
         )
         .await;
+        let lead = cluster_has(core, Feature::TIMESTAMP_LEAD).then(|| choose_meeting_time(core, greatest)).flatten();
+        share_meeting_time(core, &mut clocks).await;
         offsets.replace(clocks);
+        if let Some(seconds) = lead.map(|lead| lead.as_secs()) {
+            let message = format!("timestamps are {seconds} s ahead of all clocks, and now advance at half speed");
+            return Err(SqlError::new(SqlState::WARNING, message));
+        }
         if least > OFFSET_MAX {
             let message = format!("the clocks of the replica sets differ by more than {} ms", OFFSET_MAX.as_millis());
             return Err(SqlError::new(SqlState::WARNING, message));
         }
         Ok(())
     })
+}
+
+/// Sets a meeting time if the timestamps are ahead of every clock, and then returns by how much.
+fn choose_meeting_time(core: &Core, offset: Duration) -> Option<Duration> {
+    let (own, wall) = (core.shared_clock(), from_postgres_micros(core.now()));
+    let now = own.now().micros();
+    // A new leader starts somewhat ahead, at the ceiling. A clock that is still wrong shows in the offset.
+    (now > own.physical_micros(wall) + (offset + OFFSET_MAX).as_micros() as u64).then(|| {
+        own.raise_meeting_time(2 * now - wall);
+        Duration::from_micros(now - wall)
+    })
+}
+
+/// Gives all shards the same meeting time. Their physical times then differ by no more than their wall clocks do, so
+/// the commit wait stays sufficient.
+async fn share_meeting_time(core: &Rc<Core>, clocks: &mut BTreeMap<Arc<str>, ShardClock>) {
+    let (own, wall) = (core.shared_clock(), from_postgres_micros(core.now()));
+    let meeting_time = own.raise_meeting_time(0);
+    if meeting_time <= wall {
+        return;
+    }
+    // It is not stored, so a shard may have restarted without it, or have a later one from an earlier catalog leader.
+    let step = ClockStep::MeetingTime(meeting_time);
+    let reachable = clocks.iter_mut().filter(|(_, clock)| clock.session.is_some());
+    let asked =
+        reachable.map(|(shard, clock)| core.timeout(TIMEOUT, request(core, shard, &mut clock.session, None, step)));
+    for [theirs] in join_all(asked).await.into_iter().flatten().flatten() {
+        own.raise_meeting_time(theirs);
+    }
 }
 
 #[cfg(test)]

@@ -62,6 +62,8 @@ pub(crate) enum ClockStep {
         at: u64,
         began: u64,
     },
+    /// Raises the [meeting time](SharedClock::raise_meeting_time), and answers it.
+    MeetingTime(u64),
 }
 
 impl ClockStep {
@@ -108,6 +110,10 @@ impl ClockStep {
             Self::WallClock => {
                 let now = cairn_sql_exec::core::from_postgres_micros(backend.core.now());
                 timestamps::report_clock(backend, &now.to_string());
+            }
+            Self::MeetingTime(micros) => {
+                let raised = backend.core.shared_clock().raise_meeting_time(micros);
+                timestamps::report_clock(backend, &raised.to_string());
             }
             Self::CommitWait(micros) => timestamps::set_commit_wait(&backend.core, micros),
             Self::AwaitParts

@@ -257,9 +257,6 @@ pub struct Core {
     pub(crate) coordinator: Option<CoordinatorState>,
     /// On the catalog shard, what it has published to the other coordinators.
     pub(crate) grantor: Grantor,
-    /// On a leader, returns the newest key format that all other replicas read.
-    #[doc(hidden)]
-    pub replica_key_format: OnceCell<Box<dyn Fn() -> Option<u32>>>,
     /// The fences that this shard's participants check.
     pub(crate) fences: Fences,
     pub(crate) explicit_locks: Arc<ExplicitLocks>,
@@ -403,7 +400,6 @@ impl Core {
             reader: None,
             coordinator: None,
             grantor: Grantor::default(),
-            replica_key_format: OnceCell::new(),
             fences: Fences::default(),
             explicit_locks: Arc::default(),
             shared_snapshot: OnceCell::new(),

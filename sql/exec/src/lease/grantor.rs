@@ -24,7 +24,7 @@ use crate::lease::image::{self, CatalogImage};
 use crate::lease::lock_lists::ListedTable;
 use crate::lease::proxies::Proxies;
 use crate::lease::rules::Ledger;
-use crate::lease::upgrade::OutdatedInstances;
+use crate::lease::upgrade::InstanceVersions;
 use crate::lease::{TableId, requests};
 use crate::transaction::control;
 use crate::transaction::locks::table_tag;
@@ -66,7 +66,7 @@ pub(crate) struct Grantor {
     pub(super) advanced: Notify,
     /// Signals a holder's report.
     pub(super) reported: Notify,
-    pub(super) outdated: OutdatedInstances,
+    pub(super) versions: InstanceVersions,
 }
 
 impl Grantor {

@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cairn_base::seam::Clock;
+use cairn_sql_catalog::cluster_version::ClusterVersion;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Notify;
 
@@ -18,7 +19,7 @@ use crate::core::reader::CatalogSnapshot;
 use crate::core::replica_sets::PeerConnection;
 use crate::lease::cache::Published;
 use crate::lease::image::{Profile, ReceivedImage};
-use crate::lease::messages::{self, ErrorReply, Report, Update};
+use crate::lease::messages::{self, ErrorReply, Release, Report, Update};
 use crate::lease::requests::ReplySender;
 use crate::lease::rules::{self, RENEW_INTERVAL};
 
@@ -37,6 +38,7 @@ pub struct LeaseHolder {
     /// Signals that a link has begun or ended.
     link_changed: Notify,
     is_stopping: Cell<bool>,
+    cluster_version: Cell<ClusterVersion>,
 }
 
 /// The state of one link.
@@ -54,8 +56,21 @@ impl LeaseHolder {
     /// Creates a holder without a lease. It calls `open` when the first catalog has arrived.
     pub fn new(clock: Rc<dyn Clock>, sleep: Sleep, open: OpenCoordinator) -> Rc<Self> {
         let (snapshot, open) = (Arc::new(CatalogSnapshot::leased()), Cell::new(Some(open)));
-        let (image, links, link_changed, is_stopping) = Default::default();
-        Rc::new(Self { snapshot, clock, sleep, open, image, links, link_changed, is_stopping })
+        let (image, links, link_changed, is_stopping, cluster_version) = Default::default();
+        Rc::new(Self { snapshot, clock, sleep, open, image, links, link_changed, is_stopping, cluster_version })
+    }
+
+    /// Returns the cluster version that the catalog leader has last sent.
+    #[doc(hidden)]
+    pub fn cluster_version(&self) -> ClusterVersion {
+        self.cluster_version.get()
+    }
+
+    /// Returns whether the lease is valid, or `None` before the first catalog has arrived.
+    #[doc(hidden)]
+    pub fn is_valid(&self) -> Option<bool> {
+        let cache = &self.snapshot.cache;
+        (cache.version.load(Ordering::SeqCst) > 0).then(|| cache.has_lease(&*self.clock))
     }
 
     /// Serves a link from the catalog leader, until it fails or another one replaces it.
@@ -118,8 +133,7 @@ impl LeaseHolder {
                 releases,
                 users,
                 requests,
-                enforces_constraints: true,
-                reads_placement_format_2: true,
+                release: Release::CURRENT,
             };
             messages::send(&mut writer, &report).await?;
             if releases {
@@ -154,6 +168,7 @@ impl LeaseHolder {
         if has_lapsed {
             cache.lapses.fetch_add(1, Ordering::SeqCst);
         }
+        self.cluster_version.set(update.cluster_version);
         cache.lacks_delegation.store(!update.delegates_keys, Ordering::SeqCst);
         // The catalog changes before its tables reopen, and both before the lease begins.
         cache.set(link.catalog.borrow().clone().filter(|_| !update.is_revoked));

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cairn_base::fault;
+use cairn_sql_catalog::cluster_version::{ClusterVersion, Feature};
 use cairn_sql_catalog::leased;
 use cairn_sql_catalog::shared_placement::uses_format_2;
 use cairn_sql_types::SqlError;
@@ -20,10 +21,15 @@ use crate::lease::image::{self, CatalogImage};
 use crate::lease::messages::{self, Reply, Report, Update};
 use crate::lease::requests;
 use crate::lease::rules::Ledger;
-use crate::lease::upgrade::{FindOutdatedMember, new_object_kinds};
+use crate::lease::upgrade::{HolderVersion, OldestReplica, new_object_kinds, stored_cluster_version};
 
 /// A link fails after this long without a report, so that a new one can renew the lease in time.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
+
+/// Gives a new leader the function that finds the oldest release among the other replicas.
+pub fn watch_replica_versions(core: &Core, oldest: OldestReplica) {
+    core.grantor.versions.oldest_replica.get_or_init(|| oldest);
+}
 
 /// Leases the catalog of a cluster's catalog leader to the instances.
 #[derive(Clone)]
@@ -37,6 +43,7 @@ impl LeaseServer {
         let holders: &[String] = if is_enabled && !fault!(ForgetCatalogLeases) { instances } else { &[] };
         core.grantor.scope.set(if is_enabled { Scope::Cluster } else { Scope::Upgrading });
         core.grantor.ledger.replace(Ledger::inherit(term, holders, core.monotonic_nanos()));
+        core.grantor.versions.stored.set(core.with_shard(stored_cluster_version).map_err(catalog_error)?);
         grantor::start(&core);
         Ok(Self(core))
     }
@@ -60,28 +67,31 @@ impl LeaseServer {
         Ok(())
     }
 
-    /// Sets the function that names a member of the primary replica set with an earlier release.
+    /// Returns the stored cluster version.
     #[doc(hidden)]
-    pub fn watch_outdated_members(&self, find: FindOutdatedMember) {
-        self.0.grantor.outdated.find_member.get_or_init(|| find);
+    pub fn cluster_version(&self) -> ClusterVersion {
+        self.0.grantor.versions.stored.get()
     }
 
-    /// Sets the function that names a member of the primary replica set which does not read placement format 2.
+    /// Returns the version of a holder, while it has a link.
     #[doc(hidden)]
-    pub fn watch_placement_formats(&self, find: FindOutdatedMember) {
-        self.0.grantor.outdated.find_placement_member.get_or_init(|| find);
+    pub fn linked_version(&self, holder: &str) -> Option<ClusterVersion> {
+        let holders = self.0.grantor.versions.holders.borrow();
+        holders.get(holder).filter(|holder| holder.is_linked).map(|holder| holder.version)
     }
 
-    /// Sets the function that names a member of the primary replica set which ignores the records of unused copies.
+    /// Stores a version that all instances have.
     #[doc(hidden)]
-    pub fn watch_copy_records(&self, find: FindOutdatedMember) {
-        self.0.grantor.outdated.find_copy_member.get_or_init(|| find);
+    pub async fn raise_cluster_version(&self, version: ClusterVersion) -> Result<(), SqlError> {
+        self.0.in_catalog_transaction(|shard, txn| version.store(shard, txn)).await?;
+        self.0.grantor.versions.stored.update(|stored| stored.max(version));
+        Ok(())
     }
 
     /// Makes DDL wait for the instances' first reports, for at most the duration of a lease.
     #[doc(hidden)]
     pub fn expect_release_reports(&self) {
-        self.0.grantor.outdated.report_timeout.set(super::rules::LEASE);
+        self.0.grantor.versions.report_timeout.set(super::rules::LEASE);
     }
 
     /// Serves an instance until the link fails, and renews its lease while `is_member` is set. An instance has one link
@@ -101,8 +111,8 @@ impl LeaseServer {
                 ended = state.receive_reports(reader) => ended,
                 ended = state.send_updates(writer) => ended,
             };
-            state.core.grantor.outdated.holders.borrow_mut().remove(&state.holder);
-            state.core.grantor.outdated.catalog_holders.borrow_mut().remove(&state.holder);
+            let mut holders = state.core.grantor.versions.holders.borrow_mut();
+            holders.entry(state.holder.clone()).and_modify(|holder| holder.is_linked = false);
             ended
         })
     }
@@ -126,15 +136,8 @@ impl Link {
             let received = core.timeout(SILENCE_MAX, messages::receive::<Report>(&mut reader)).await;
             let report = received.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
             grantor.reported.notify_waiters();
-            if !report.enforces_constraints {
-                grantor.outdated.holders.borrow_mut().insert(self.holder.clone());
-            }
-            if report.reads_placement_format_2 {
-                grantor.outdated.placement_readers.borrow_mut().insert(self.holder.clone());
-            } else {
-                grantor.outdated.placement_readers.borrow_mut().remove(&self.holder);
-                grantor.outdated.catalog_holders.borrow_mut().insert(self.holder.clone());
-            }
+            let version = HolderVersion { version: report.release.version(), is_linked: true };
+            grantor.versions.holders.borrow_mut().insert(self.holder.clone(), version);
             if report.releases {
                 grantor.ledger.borrow_mut().release(&self.holder);
                 return Ok(());
@@ -180,24 +183,8 @@ impl Link {
     /// Returns the current state. `sent` is the catalog that the holder has.
     fn next_update(&self, sent: &mut Option<Rc<CatalogImage>>) -> io::Result<Update> {
         let (grantor, mut catalog) = (&self.core.grantor, None);
-        if grantor.outdated.holders.borrow().contains(&self.holder)
-            && image::read_rows(&self.core, leased::has_coordinator_constraints).unwrap_or(true)
-        {
-            return Err(io::Error::new(io::ErrorKind::Unsupported, "its release cannot enforce all constraints"));
-        }
-        if grantor.outdated.catalog_holders.borrow().contains(&self.holder)
-            && let Some(kind) =
-                self.core.databases.borrow().values().find_map(|own| new_object_kinds(&own.catalog()).pop())
-        {
-            return Err(io::Error::new(io::ErrorKind::Unsupported, format!("its release cannot load {kind}")));
-        }
-        if !grantor.outdated.placement_readers.borrow().contains(&self.holder)
-            && self.core.databases.borrow().values().any(|database| uses_format_2(&database.catalog()))
-        {
-            return Err(io::Error::new(
-                io::ErrorKind::Unsupported,
-                "its release cannot read the placement of all tables",
-            ));
+        if let Some(lack) = self.what_holder_lacks() {
+            return Err(io::Error::new(io::ErrorKind::Unsupported, format!("its release cannot {lack}")));
         }
         let is_revoked = grantor.is_revoked.get();
         if !is_revoked {
@@ -216,6 +203,29 @@ impl Link {
             grantor.ledger.borrow_mut().grant(&self.holder, self.core.monotonic_nanos());
         }
         let (version, closed) = (grantor.version(), grantor.closed_tables());
-        Ok(Update { version, grants, is_revoked, closed, catalog, replies: self.replies.take(), delegates_keys: true })
+        let (replies, cluster_version) = (self.replies.take(), grantor.versions.stored.get());
+        Ok(Update { version, grants, is_revoked, closed, catalog, replies, delegates_keys: true, cluster_version })
+    }
+
+    /// Returns why the holder's release is too old for the catalog.
+    fn what_holder_lacks(&self) -> Option<String> {
+        let (core, versions) = (&self.core, &self.core.grantor.versions);
+        let version = versions.holders.borrow().get(&self.holder).map(|holder| holder.version).unwrap_or_default();
+        if version < versions.stored.get() {
+            return Some(format!("take part in cluster version {}", versions.stored.get()));
+        }
+        if !version.has(Feature::COORDINATOR_CONSTRAINTS)
+            && image::read_rows(core, leased::has_coordinator_constraints).unwrap_or(true)
+        {
+            return Some("enforce all constraints".to_owned());
+        }
+        if version.has(Feature::PLACEMENT_FORMAT_2) {
+            return None;
+        }
+        let databases = core.databases.borrow();
+        let kind = databases.values().find_map(|database| new_object_kinds(&database.catalog()).pop());
+        let has_placements = || databases.values().any(|database| uses_format_2(&database.catalog()));
+        kind.map(|kind| format!("load {kind}"))
+            .or_else(|| has_placements().then(|| "read the placement of all tables".to_owned()))
     }
 }

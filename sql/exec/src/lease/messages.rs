@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::io;
 
+use cairn_sql_catalog::cluster_version::{ClusterVersion, Feature};
 use cairn_sql_types::{SqlError, SqlState};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -27,12 +28,34 @@ pub(super) struct Report {
     /// The transactions that use closed tables.
     pub(super) users: Vec<LockList>,
     pub(super) requests: Vec<(u64, CatalogRequest)>,
-    /// The holder enforces the definitions of the `upgrade` gate. Earlier releases omit this.
-    #[serde(default)]
-    pub(super) enforces_constraints: bool,
-    /// The holder reads placement format 2. Earlier releases omit this.
-    #[serde(default)]
-    pub(super) reads_placement_format_2: bool,
+    #[serde(flatten)]
+    pub(super) release: Release,
+}
+
+/// The holder's release. Those up to cluster version 9 send and read only the flags.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Release {
+    cluster_version: Option<ClusterVersion>,
+    enforces_constraints: bool,
+    reads_placement_format_2: bool,
+}
+
+impl Release {
+    pub(super) const CURRENT: Self = Self {
+        cluster_version: Some(ClusterVersion::CURRENT),
+        enforces_constraints: true,
+        reads_placement_format_2: true,
+    };
+
+    /// Returns the reported version, or else the highest one that the flags allow.
+    pub(super) fn version(&self) -> ClusterVersion {
+        self.cluster_version.unwrap_or(ClusterVersion::before(match self {
+            Self { enforces_constraints: false, .. } => Feature::COORDINATOR_CONSTRAINTS,
+            Self { reads_placement_format_2: false, .. } => Feature::PLACEMENT_FORMAT_2,
+            _ => Feature::TIMESTAMP_LEAD,
+        }))
+    }
 }
 
 /// The grantor's state.
@@ -48,6 +71,9 @@ pub(super) struct Update {
     /// All shards know `cairn.delegated_keys`, because they are upgraded before the grantor. Release 0.2.0 omits this.
     #[serde(default)]
     pub(super) delegates_keys: bool,
+    /// The stored cluster version.
+    #[serde(default)]
+    pub(super) cluster_version: ClusterVersion,
 }
 
 /// The number of a request, and its result.

@@ -1,20 +1,21 @@
-//! The upgrade gate for definitions of remote tables that a coordinator of an earlier release would not enforce.
+//! The gates of a rolling upgrade: what DDL may do while some instance has an earlier [`ClusterVersion`].
 //!
-//! DDL cannot add the first one while such an instance is connected. It stores a catalog row, after which such an
-//! instance gets no lease and cannot open the catalog.
+//! A feature is safe once the stored version has it. Before that, the older features are also allowed while no instance
+//! is known to lack them. An instance that turns out to lack one gets no lease.
 
 use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use cairn_sql_catalog::cluster_version::{ClusterVersion, Feature};
 use cairn_sql_catalog::index_keys::{DIGEST_FORMAT, KEY_FORMAT};
 use cairn_sql_catalog::schema::{Distribution, IndexKey, Table};
 use cairn_sql_catalog::sharding::is_enforceable_when_sharded;
-use cairn_sql_catalog::{Catalog, Oid, leased};
+use cairn_sql_catalog::{Catalog, CatalogError, Oid, leased};
 use cairn_sql_types::functions::cql::TOKEN;
 use cairn_sql_types::{SqlError, SqlState};
-use cairn_txn::{Shard, Txn};
+use cairn_txn::{Access, Isolation, Shard, Txn};
 
 use crate::core::Core;
 use crate::failure::catalog_error;
@@ -22,27 +23,59 @@ use crate::failure::catalog_error;
 /// The interval at which DDL checks whether the instances have reported their releases.
 const REPORT_POLL: Duration = Duration::from_millis(10);
 
-/// Returns the address of a member of the primary replica set that runs an earlier release.
-pub(super) type FindOutdatedMember = Box<dyn Fn() -> Option<String>>;
+/// Returns the lowest version that another replica of this replica set has reported, and that replica's address.
+pub(super) type OldestReplica = Box<dyn Fn() -> Option<(ClusterVersion, String)>>;
 
-/// The instances that are known to run an earlier release.
+/// What a leader knows about the versions of the other instances.
 #[derive(Default)]
-pub(super) struct OutdatedInstances {
-    /// Those that have a lease link.
-    pub(super) holders: RefCell<BTreeSet<String>>,
-    pub(super) find_member: OnceCell<FindOutdatedMember>,
-    /// The holders that have reported that they read placement format 2.
-    pub(super) placement_readers: RefCell<BTreeSet<String>>,
-    /// The linked holders that have reported that they do not, and so cannot load [`new_object_kinds`] either.
-    pub(super) catalog_holders: RefCell<BTreeSet<String>>,
-    /// Finds a member that does not read it.
-    pub(super) find_placement_member: OnceCell<FindOutdatedMember>,
-    /// Finds a member that ignores the records of unused copies.
-    pub(super) find_copy_member: OnceCell<FindOutdatedMember>,
+pub(super) struct InstanceVersions {
+    pub(super) stored: Cell<ClusterVersion>,
+    /// The last report of each lease holder.
+    pub(super) holders: RefCell<BTreeMap<String, HolderVersion>>,
+    /// Unset on a standalone server.
+    pub(super) oldest_replica: OnceCell<OldestReplica>,
     /// The limit of [`wait_for_release_reports`].
     pub(super) report_timeout: Cell<Duration>,
     /// When the first statement began that wait. The limit applies once to each leader.
     first_wait: OnceCell<Instant>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct HolderVersion {
+    pub(super) version: ClusterVersion,
+    pub(super) is_linked: bool,
+}
+
+impl InstanceVersions {
+    /// Returns a replica of this replica set that is known to lack a feature.
+    fn replica_without(&self, feature: Feature) -> Option<String> {
+        if self.stored.get().has(feature) {
+            return None;
+        }
+        self.oldest_replica.get()?().filter(|(version, _)| !version.has(feature)).map(|(_, address)| address)
+    }
+
+    /// Returns a replica or a linked lease holder that is known to lack a feature.
+    fn instance_without(&self, feature: Feature) -> Option<String> {
+        let holders = self.holders.borrow();
+        let holder = holders.iter().find(|(_, holder)| holder.is_linked && !holder.version.has(feature));
+        holder.map(|(name, _)| name.trim_end().to_owned()).or_else(|| self.replica_without(feature))
+    }
+}
+
+/// Returns whether the cluster version has a feature. A standalone server has all.
+pub fn cluster_has(core: &Core, feature: Feature) -> bool {
+    let versions = &core.grantor.versions;
+    versions.stored.get().has(feature) || versions.oldest_replica.get().is_none()
+}
+
+/// Reads the stored cluster version. This also works on a follower.
+pub fn stored_cluster_version(shard: &mut Shard) -> Result<ClusterVersion, CatalogError> {
+    let mut txn = shard.begin(Isolation::RepeatableRead, Access::ReadOnly)?;
+    let begun = shard.begin_statement(&mut txn).map_err(CatalogError::from);
+    let version = begun.and_then(|()| ClusterVersion::read(shard, &txn));
+    shard.abort(txn);
+    version
 }
 
 /// Returns a table's gated definitions: its coordinator checks, its cross-shard EXCLUDE and deferrable unique
@@ -65,7 +98,7 @@ fn gated_definitions(table: &Table) -> BTreeSet<Oid> {
 
 /// Returns whether a catalog change must pass [`admit_definitions`].
 pub fn gates_definitions(core: &Core) -> bool {
-    core.has_remote_tiers() || core.grantor.outdated.find_member.get().is_some_and(|find| find().is_some())
+    core.has_remote_tiers() || core.grantor.versions.replica_without(Feature::COORDINATOR_CONSTRAINTS).is_some()
 }
 
 /// Fails with 55000 if a catalog change adds a gated definition during a rolling upgrade. The transaction must hold the
@@ -84,35 +117,31 @@ pub fn admit_definitions(
     if leased::has_coordinator_constraints(shard, txn).map_err(catalog_error)? {
         return Ok(());
     }
-    let OutdatedInstances { holders, find_member, .. } = &core.grantor.outdated;
-    let Some(instance) = holders.borrow().first().cloned().or_else(|| find_member.get()?()) else {
+    let Some(instance) = core.grantor.versions.instance_without(Feature::COORDINATOR_CONSTRAINTS) else {
         return leased::enable_coordinator_constraints(shard, txn).map_err(catalog_error);
     };
     let message = format!("cannot give table \"{}\" this definition during an upgrade", table.name);
     Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-        .detail(format!("Instance {} runs an earlier release, which may not enforce it.", instance.trim_end()))
+        .detail(format!("Instance {instance} runs an earlier release, which may not enforce it."))
         .hint("Upgrade all instances first."))
 }
 
 /// Returns the newest key format that the replicas and the lease holders are known to read.
 pub fn common_key_format(core: &Core) -> u32 {
-    let OutdatedInstances { holders, catalog_holders, .. } = &core.grantor.outdated;
-    let of_holders = match (holders.borrow().is_empty(), catalog_holders.borrow().is_empty()) {
-        (false, _) => 2,
-        (true, false) => 3,
-        (true, true) => KEY_FORMAT,
-    };
-    core.replica_key_format.get().and_then(|common| common()).unwrap_or(KEY_FORMAT).min(of_holders)
+    let formats = [(1, Feature::KEY_FORMAT_2), (2, Feature::COORDINATOR_CONSTRAINTS), (3, Feature::DIGEST_KEYS)];
+    let lacked = formats.into_iter().find(|(_, next)| core.grantor.versions.instance_without(*next).is_some());
+    lacked.map_or(KEY_FORMAT, |(format, _)| format)
 }
 
 /// Returns whether all running instances read placement format 2: shared placements, split buckets and moves with
 /// cursors. While a catalog uses it, other instances get no lease.
 pub fn allows_placement_format_2(core: &Core) -> bool {
-    let OutdatedInstances { placement_readers, find_placement_member, .. } = &core.grantor.outdated;
-    let (ledger, readers) = (core.grantor.ledger.borrow(), placement_readers.borrow());
+    let (versions, feature) = (&core.grantor.versions, Feature::PLACEMENT_FORMAT_2);
+    let (ledger, holders) = (core.grantor.ledger.borrow(), versions.holders.borrow());
+    let has_it = |holder: &str| holders.get(holder).map_or(versions.stored.get(), |holder| holder.version).has(feature);
     (core.every_instance_coordinates() || core.replica_sets().is_empty())
-        && ledger.holders(core.monotonic_nanos()).all(|holder| readers.contains(holder))
-        && find_placement_member.get().is_none_or(|find| find().is_none())
+        && ledger.holders(core.monotonic_nanos()).all(|holder| has_it(holder))
+        && versions.replica_without(feature).is_none()
 }
 
 /// Names the kinds of object in a catalog that need a release which reads placement format 2.
@@ -151,10 +180,10 @@ pub fn allows_concurrent_ddl(core: &Core) -> bool {
 /// Waits while DDL would be serial only because an instance has not yet reported its release. That is the case just
 /// after an election, and after the first shard has joined.
 pub async fn wait_for_release_reports(core: &Core) {
-    let OutdatedInstances { catalog_holders, report_timeout, first_wait, .. } = &core.grantor.outdated;
+    let versions @ InstanceVersions { report_timeout, first_wait, .. } = &core.grantor.versions;
     while !allows_placement_format_2(core)
         && allows_unused_copies(core)
-        && catalog_holders.borrow().is_empty()
+        && versions.instance_without(Feature::PLACEMENT_FORMAT_2).is_none()
         && *first_wait.get_or_init(|| core.instant()) + report_timeout.get() > core.instant()
     {
         core.sleep(REPORT_POLL).await;
@@ -163,25 +192,22 @@ pub async fn wait_for_release_reports(core: &Core) {
 
 /// Returns whether every possible leader would drop the copies of types and routines that concurrent DDL leaves on shards.
 pub fn allows_unused_copies(core: &Core) -> bool {
-    !core.has_remote_tiers() || core.grantor.outdated.find_copy_member.get().is_none_or(|find| find().is_none())
+    !core.has_remote_tiers() || core.grantor.versions.replica_without(Feature::UNUSED_COPIES).is_none()
 }
 
 /// Returns whether every follower detects a change of a partition that leaves its ancestors unchanged. The release that
 /// added the records of unused copies is the first that does.
 pub(crate) fn followers_check_partitions(core: &Core) -> bool {
-    core.grantor.outdated.find_copy_member.get().is_none_or(|find| find().is_none())
+    core.grantor.versions.replica_without(Feature::UNUSED_COPIES).is_none()
 }
 
 /// Fails with 55000 if a change adds the first object of a kind that a running instance cannot load.
 #[doc(hidden)]
 pub fn admit_new_formats(core: &Core, before: &Catalog, after: &Catalog) -> Result<(), SqlError> {
-    let OutdatedInstances { catalog_holders, find_placement_member, .. } = &core.grantor.outdated;
-    let Some(instance) = catalog_holders.borrow().first().cloned().or_else(|| find_placement_member.get()?()) else {
-        return Ok(());
-    };
+    let Some(instance) = core.grantor.versions.instance_without(Feature::PLACEMENT_FORMAT_2) else { return Ok(()) };
     let existing = new_object_kinds(before);
     let Some(kind) = new_object_kinds(after).into_iter().find(|kind| !existing.contains(kind)) else { return Ok(()) };
     Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("cannot create {kind} during an upgrade"))
-        .detail(format!("Instance {} runs an earlier release, which cannot load it.", instance.trim_end()))
+        .detail(format!("Instance {instance} runs an earlier release, which cannot load it."))
         .hint("Upgrade all instances first."))
 }

@@ -1,0 +1,171 @@
+//! The task that watches a member's disk, clock and links, and the cluster version.
+
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use cairn_base::seam::SteadyTime;
+use cairn_sql_session::{ClusterVersion, stored_cluster_version};
+use tokio::time::sleep;
+
+use crate::clock_guard::{self, ClockGuard};
+use crate::links::{self, host_of};
+use crate::peer_listener::PeerListener;
+use crate::replica::Replica;
+use crate::{TICK, hosted};
+
+/// A disk that completes no sync for this long has stalled.
+pub(crate) const STALL: Duration = Duration::from_secs(2);
+/// The pause between two surveys. One asks every member, so in a large cluster the pause grows with the replica sets.
+const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
+const SURVEY_INTERVAL_PER_SET: Duration = Duration::from_millis(200);
+
+/// When a member's disk was last seen to have stalled.
+#[derive(Default)]
+pub(crate) struct LastStall(Cell<Option<Instant>>);
+
+impl LastStall {
+    pub(crate) fn age(&self) -> Option<Duration> {
+        self.0.get().map(|at| at.elapsed())
+    }
+}
+
+/// The measurements that `cairn status` and the metrics show for one member.
+#[derive(Clone, Debug)]
+pub struct Vitals {
+    /// How long the WAL has waited for a sync.
+    pub disk_wait: Duration,
+    /// The microseconds by which the system clock is ahead of the time that the instance uses.
+    pub clock_step: i64,
+    /// The number of instances to which it cannot connect directly.
+    pub broken_links: usize,
+    /// Whether its catalog lease is valid. `None` if it has never been offered one.
+    pub has_catalog_lease: Option<bool>,
+    /// The cluster version, as far as it knows.
+    pub cluster_version: u32,
+    /// On the catalog leader: the last survey of all machines.
+    pub machines: Arc<[MachineVitals]>,
+}
+
+/// The parts of a machine's line in `cairn status` that need attention.
+#[derive(Clone, Debug)]
+pub struct MachineVitals {
+    /// The name of its instance.
+    pub name: String,
+    /// Whether its disk has stalled.
+    pub has_stalled_disk: bool,
+    /// Whether its clock differs from those of the others.
+    pub has_wrong_clock: bool,
+    /// The number of running machines to which it cannot connect directly.
+    pub broken_links: usize,
+    /// Whether its catalog lease has expired.
+    pub lacks_lease: bool,
+    /// The number of replica sets that would stop without it.
+    pub needed_by: usize,
+}
+
+impl Replica {
+    /// Returns this member's current measurements.
+    #[doc(hidden)]
+    pub fn vitals(&self) -> Vitals {
+        Vitals {
+            disk_wait: TICK.saturating_mul(self.group().disk_wait_ticks().try_into().unwrap_or(u32::MAX)),
+            clock_step: SteadyTime::system_lead(),
+            broken_links: links::broken().len(),
+            has_catalog_lease: self.catalog_lease.is_valid(),
+            cluster_version: self.versions.required().0,
+            machines: if self.core().is_some() { self.survey.borrow().clone() } else { Arc::default() },
+        }
+    }
+}
+
+impl PeerListener {
+    /// Surveys the machines while this instance is the catalog leader.
+    pub(crate) async fn survey(self: Rc<Self>) {
+        loop {
+            let sets = self.replica.core().map_or(0, |core| core.replica_sets().len() as u32);
+            sleep(SURVEY_INTERVAL.max(SURVEY_INTERVAL_PER_SET * sets)).await;
+            let mut machines = Arc::default();
+            if self.database.is_none() && self.replica.core().is_some() {
+                let mut status = self.status(true).await;
+                status.collect_machines(&self.credentials).await;
+                machines = status.machine_vitals().collect();
+            }
+            self.replica.survey.replace(machines);
+        }
+    }
+}
+
+/// Starts the checks of a member. They end with the node's runtime.
+pub(crate) fn start(replica: &Rc<Replica>, own_address: &str) {
+    tokio::task::spawn_local(watch_disk(replica.clone()));
+    tokio::task::spawn_local(follow_version(replica.clone()));
+    // The links and the clock belong to the process, whose hosted shards leave them to their host.
+    if hosted::shard_number(own_address).is_none() {
+        SteadyTime::start();
+        tokio::task::spawn_local(watch_machine(replica.clone(), own_address.to_owned()));
+    }
+}
+
+async fn watch_disk(replica: Rc<Replica>) {
+    let (mut was_stalled, directory) = (false, replica.config.data_dir.clone());
+    loop {
+        sleep(TICK).await;
+        let is_stalled = replica.vitals().disk_wait >= STALL;
+        match (std::mem::replace(&mut was_stalled, is_stalled), is_stalled) {
+            (false, true) => {
+                tracing::warn!(directory = %directory.display(), "the disk has stalled: a WAL sync is pending")
+            }
+            (true, false) => tracing::info!("the disk responds again"),
+            _ => {}
+        }
+        if is_stalled {
+            replica.last_stall.0.set(Some(Instant::now()));
+        }
+        let successor = replica.group().successor_for_stalled_disk();
+        if let Some(successor) = successor {
+            tracing::warn!(to = %replica.name_of(successor), "transferring leadership because the disk has stalled");
+            if let Err(reason) = replica.transfer_leadership(Some(successor)).await {
+                tracing::warn!(%reason, "cannot transfer leadership");
+                sleep(STALL).await;
+            }
+        }
+    }
+}
+
+/// Learns the cluster version from the lease, or from this member's own copy of the catalog.
+async fn follow_version(replica: Rc<Replica>) {
+    loop {
+        replica.versions.require(replica.catalog_lease.cluster_version());
+        // The read fails until the catalog has been replicated.
+        if replica.versions.required() < ClusterVersion::CURRENT
+            && !replica.group().is_arbiter()
+            && let Some(Ok(stored)) = replica.with_shard(stored_cluster_version)
+        {
+            replica.versions.require(stored);
+        }
+        sleep(clock_guard::INTERVAL).await;
+    }
+}
+
+async fn watch_machine(replica: Rc<Replica>, own_address: String) {
+    let mut clock = ClockGuard::default();
+    loop {
+        let mut peers = BTreeSet::from_iter(known_members(&replica).iter().map(|address| host_of(address).to_owned()));
+        peers.remove(&own_address);
+        links::set_peers(peers);
+        links::broken().iter().for_each(|link| links::probe(&link.to));
+        tokio::join!(clock.check(&replica.router.credentials), sleep(clock_guard::INTERVAL));
+    }
+}
+
+/// Returns the addresses of the members in the Raft group, the catalog and the last offer of a lease.
+pub(crate) fn known_members(replica: &Replica) -> Vec<String> {
+    let mut addresses = replica.tiers.primary.borrow().clone();
+    addresses.extend(replica.group().members().present().map(|member| member.peer.clone()));
+    let sets = replica.core().map(|core| core.replica_sets()).or_else(|| replica.router.accepted.replica_sets());
+    addresses.extend(sets.iter().flat_map(|sets| sets.iter()).flat_map(|set| set.addresses()));
+    addresses
+}
