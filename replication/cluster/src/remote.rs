@@ -131,6 +131,6 @@ impl RemoteSets {
     /// no such test, because placement never founds them twice.
     fn has_tables(&self, cluster: &str) -> impl Fn() -> bool + use<> {
         let (core, name) = (self.core.borrow().clone(), self.weighted.iter().find(|name| *name == cluster).cloned());
-        move || core.upgrade().zip(name.as_ref()).is_some_and(|(core, name)| core.is_used(name))
+        move || core.upgrade().zip(name.as_ref()).is_some_and(|(core, name)| core.has_tables_on(name))
     }
 }

@@ -257,6 +257,19 @@ fn remote_tables_never_appear_empty() {
 }
 
 #[test]
+fn a_replica_set_accepts_tables_after_its_last_published_one_is_dropped() {
+    let mut tiers = Tiers::start(&[]);
+    let mut client = tiers.coordinator.connect();
+    client.ok("create table gone (id int primary key) in tier cold; create publication p for table gone");
+    client.ok("select pg_create_logical_replication_slot('s', 'pgoutput')");
+    client.ok("insert into gone values (1)");
+    client.ok("drop table gone");
+    // The slot has yet to collect from that replica set, over a new connection.
+    tiers.coordinator.restart().expect("the coordinator starts");
+    tiers.coordinator.connect().ok("create table next (id int primary key) in tier cold");
+}
+
+#[test]
 fn any_instance_serves_the_whole_database() {
     let mut tiers = Tiers::start(&[]);
     tables(&mut tiers.coordinator.connect());
