@@ -38,7 +38,21 @@ export interface Move {
   blocking_pids: number[];
 }
 
+/** A sick part of a machine, as the leader's last survey found it. */
+export interface Symptom {
+  machine: string;
+  metric: keyof typeof SYMPTOMS;
+}
+
+const SYMPTOMS = {
+  cairn_machine_disk_stalled: "has a stalled disk",
+  cairn_machine_clock_wrong: "has a clock that differs from the others",
+  cairn_machine_broken_links: "cannot connect to some running instances",
+  cairn_machine_lease_expired: "has no catalog lease",
+};
+
 export interface Cluster {
+  symptoms: Symptom[];
   instances: Instance[];
   replicasets: ReplicaSet[];
   moves: Move[];
@@ -59,13 +73,15 @@ export const loadCluster: Load<Cluster> = (client, signal) =>
       replicasets: `SELECT name, tier, leader, replicas, replication_factor, rows, buckets
         FROM cairn_replicaset LEFT JOIN (
           SELECT replicaset AS name, max(buckets) AS buckets FROM cairn_share GROUP BY 1) s USING (name)`,
+      symptoms: `SELECT labels->>'machine' AS machine, name AS metric FROM cairn_metric
+        WHERE value > 0 AND name IN ('${Object.keys(SYMPTOMS).join("', '")}')`,
       moves: `SELECT schemaname, tablename, replicaset, buckets, buckets_wanted, state, percent, blocking_pids
         FROM cairn_share WHERE state <> 'balanced'`,
     },
     signal,
   );
 
-export function healthOf({ instances, replicasets, moves }: Cluster): Health {
+export function healthOf({ instances, replicasets, moves, symptoms }: Cluster): Health {
   const leaderless = replicasets.filter((set) => set.leader === null);
   const incomplete = replicasets.filter((set) => set.leader !== null && set.replicas < set.replication_factor);
   const failed = new Set(moves.filter((move) => move.state === "failed").map(tableOf));
@@ -75,6 +91,7 @@ export function healthOf({ instances, replicasets, moves }: Cluster): Health {
     ...incomplete.map(
       (set) => `Replica set ${set.name} has ${set.replicas} of ${plural(set.replication_factor, "replica")}.`,
     ),
+    ...symptoms.map(({ machine, metric }) => `Instance ${machine} ${SYMPTOMS[metric]}.`),
     ...[...failed].map((table) => `Rebalancing of table ${table} failed and is being retried.`),
   ];
   return { state: leaderless.length > 0 ? "unavailable" : problems.length > 0 ? "degraded" : "healthy", problems };
