@@ -281,6 +281,7 @@ fn every_member_serves_the_metrics_of_the_dashboard() {
         on_leader = leaders.first().cloned().unwrap_or_default();
         let lags = on_leader.iter().filter(|(name, _)| name.starts_with("cairn_raft_lag_entries{peer="));
         lags.map(|(_, lag)| *lag).eq([0.0, 0.0])
+            && on_leader.keys().filter(|name| name.starts_with("cairn_machine_needed_by{")).count() == 3
             && followers.len() == 2
             && followers.iter().all(|own| own["cairn_wal_sync_seconds_count"] > 0.0)
     });
@@ -302,6 +303,13 @@ fn every_member_serves_the_metrics_of_the_dashboard() {
     assert!(named.len() > 15, "{named:?}");
     for name in named {
         assert!(served.contains(&name.as_str()), "the dashboard names {name}, which the leader does not serve");
+    }
+    let rules = Command::new(program("promtool")).args(["check", "rules", "../deploy/alerts.yml"]).output();
+    assert!(rules.as_ref().is_ok_and(|checked| checked.status.success()), "{rules:?}");
+    // This cluster has neither shards nor slots.
+    let (alerts, absent) = (read("../deploy/alerts.yml"), ["cairn_catalog_lease", "cairn_slot_lost"]);
+    for name in alerts.split(|c: char| c != '_' && !c.is_alphanumeric()).filter(|word| word.starts_with("cairn_")) {
+        assert!(served.contains(&name) || absent.contains(&name), "an alert names {name}, which is not served");
     }
     let manual = read("../docs/user/monitoring.md");
     for name in served {
