@@ -16,13 +16,14 @@ help::
 	@echo "  data-centres                  lose each instance and data centre of the documented layouts"
 	@echo "  sharded-reads                 check 10,000 sums of sharded tables on followers and in the past"
 	@echo "  distributed-queries           compare TPC-H on four replica sets with one node; PERMILLE=1000 is scale 1"
+	@echo "  sick-machines [SECONDS=3600]  stall disks, set clocks and break links; check that load causes no election"
 	@echo "  partitions [ROUNDS=10]        check transfers while packets between network namespaces are dropped"
 	@echo "  compare [QUERIES=200000]      compare random queries with an installed PostgreSQL 15; SPREAD_QUERIES=20000 run sharded"
 	@echo "  corpus                        run the whole SQL corpus in every mode, and more random queries"
 	@echo "  postgres-suite SOURCE=DIR     compare with PostgreSQL 15 on the regression files of its source tree"
 	@echo "  clients                       test ORMs, migration tools, dbt and PgBouncer against the server"
 	@echo "  cql                           test Cassandra's drivers through failovers, 100,000 statements and 100 kills"
-	@echo "  upgrade [OLD=71792aac]        build an earlier release, and upgrade a cluster from it under load"
+	@echo "  upgrade                       build the two earlier releases, and upgrade clusters from them under load"
 	@echo "  upgrade-protocols             the same from three commits that lack a part of the cluster's protocol"
 	@echo "  expressions CASES=FILE        check a file like those in sql/types/tests/expressions/cases"
 	@echo "  largest-record                write and read a WAL record of 2 GiB"
@@ -113,6 +114,11 @@ partitions: server
 	@scripts/install-tools network
 	CAIRN_ROUNDS=$(ROUNDS) $(E2E) network_partitions:: --ignored --nocapture
 
+.PHONY: sick-machines
+sick-machines: server
+	@scripts/install-tools network
+	CAIRN_ROUNDS=3 CAIRN_SECONDS=$(or $(SECONDS),3600) $(E2E) sick_machines:: --include-ignored --nocapture --test-threads 1
+
 .PHONY: corpus
 corpus: server
 	CAIRN_CORPUS_PARTS=1 CAIRN_ROUNDS=12 CAIRN_QUERIES=1500 CAIRN_SPREAD_QUERIES=500 CAIRN_REWRITES=150 \
@@ -147,11 +153,10 @@ cql: server
 	@scripts/install-tools clients
 	CAIRN_STATEMENTS=100000 CAIRN_KILLS=100 $(E2E) cql:: --include-ignored --nocapture --test-threads 1
 
-CAIRN_OLD_BIN ?= $(OLD_RELEASES)/$(OLD)/cairn
-
 .PHONY: upgrade upgrade-protocols
-upgrade: server $(CAIRN_OLD_BIN)
-	CAIRN_OLD_BIN=$(CAIRN_OLD_BIN) $(E2E) catalog_leases::upgrade:: --ignored --nocapture
+upgrade: server $(foreach commit,71792aac 0ef1e2fb,$(OLD_RELEASES)/$(commit)/cairn)
+	CAIRN_OLD_BIN=$(OLD_RELEASES)/71792aac/cairn $(E2E) catalog_leases::upgrade:: --ignored --nocapture --test-threads 1
+	CAIRN_OLD_BIN=$(OLD_RELEASES)/0ef1e2fb/cairn $(E2E) catalog_leases::upgrade::rolling_ --ignored --nocapture --test-threads 1
 
 # Each of these tests starts from the last commit that lacks one part of the protocol between instances.
 upgrade-protocols: server $(foreach commit,72988933 b8eb0740 2d5d1185,$(OLD_RELEASES)/$(commit)/cairn)

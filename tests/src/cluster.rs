@@ -175,12 +175,24 @@ impl Cluster {
         self.until(&format!("All is well: {copies} cop"));
     }
 
+    /// Waits until `cairn status` reports no problem other than clocks that differ.
+    pub fn wait_until_healthy_but_for_clocks(&self) {
+        self.until_status("no problem but clocks", |status| {
+            let verdict = status.trim_end().rsplit_once("\n\n").map_or("?", |(_, verdict)| verdict);
+            verdict.lines().all(|line| line.starts_with("All is well") || line.starts_with("The clock of "))
+        });
+    }
+
     /// Waits until the output of `cairn status` contains `wanted`.
     pub fn until(&self, wanted: &str) {
+        self.until_status(wanted, |status| status.contains(wanted));
+    }
+
+    fn until_status(&self, wanted: &str, holds: impl Fn(&str) -> bool) {
         let deadline = Instant::now() + TIMEOUT;
         loop {
             let status = self.status();
-            if status.contains(wanted) {
+            if holds(&status) {
                 return;
             }
             assert!(Instant::now() < deadline, "waited for {wanted:?}, but:\n{status}");

@@ -5,11 +5,12 @@
  *     OPERATION  open, read, write, grow (a write or allocation past the end of a file), sync, rename, unlink
  *     ANSWER     eio, enospc: fails with this error;      torn: writes half of the data, then fails with EIO
  *                lie: succeeds but returns EIO;           short: reads or writes half, and returns that count
+ *                stall: blocks until the plan is removed, and then succeeds
  *     FIRST      the number of the first failing call on a matching path, from 1
  *     COUNT      the number of failing calls, or 0 for all later calls
  *     PATTERN    a path pattern for fnmatch(3)
  *
- * CLOCK_AHEAD shifts the wall clock by a number of seconds.
+ * CLOCK_AHEAD shifts the wall clock by a number of seconds. So does the target of the symbolic link FAULT_PLAN.clock.
  *
  * Replacing the file activates the new plan and resets the call counts. Without the file nothing fails. Each injected
  * fault is appended to FAULT_PLAN.fired as operation, answer and path. io_uring and memory-mapped I/O bypass the C
@@ -34,10 +35,10 @@
 #define PATH_BYTES 4096
 
 enum operation { OPEN, READ, WRITE, GROW, SYNC, RENAME, UNLINK, OPERATIONS };
-enum answer { NONE, EIO_SAID, ENOSPC_SAID, TORN, LIE, SHORT };
+enum answer { NONE, EIO_SAID, ENOSPC_SAID, TORN, LIE, SHORT, STALL };
 
 static const char *const operations[] = {"open", "read", "write", "grow", "sync", "rename", "unlink"};
-static const char *const answers[] = {"", "eio", "enospc", "torn", "lie", "short"};
+static const char *const answers[] = {"", "eio", "enospc", "torn", "lie", "short", "stall"};
 
 struct fault {
     enum operation operation;
@@ -135,6 +136,10 @@ static enum answer fault_for(enum operation operation, const char *path) {
         tell(name, operation, answer, path);
     }
     pthread_mutex_unlock(&lock);
+    if (answer == STALL) {
+        while (syscall(SYS_faccessat, AT_FDCWD, name, F_OK) == 0) usleep(10000);
+        answer = NONE;
+    }
     errno = answer == NONE || answer == SHORT ? before : answer == ENOSPC_SAID ? ENOSPC : EIO;
     return answer;
 }
@@ -287,9 +292,21 @@ int rename(const char *from, const char *to) { WHOLE(fault_for(RENAME, to), REAL
 
 int unlink(const char *path) { WHOLE(fault_for(UNLINK, path), REAL(unlink)(path)); }
 
+static long clock_step(void) {
+    const char *name = getenv("FAULT_PLAN");
+    char link[PATH_BYTES], seconds[32] = {0};
+    if (name == NULL) return 0;
+    int before = errno;
+    snprintf(link, sizeof link, "%s.clock", name);
+    syscall(SYS_readlinkat, AT_FDCWD, link, seconds, sizeof seconds - 1);
+    errno = before;
+    return atol(seconds);
+}
+
 int clock_gettime(clockid_t clock, struct timespec *now) {
     const char *ahead = getenv("CLOCK_AHEAD");
     int answer = REAL(clock_gettime)(clock, now);
     if (answer == 0 && clock == CLOCK_REALTIME && ahead != NULL) now->tv_sec += atol(ahead);
+    if (answer == 0 && clock == CLOCK_REALTIME) now->tv_sec += clock_step();
     return answer;
 }

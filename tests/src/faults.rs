@@ -72,6 +72,13 @@ impl Faults {
         std::fs::rename(&new, &self.plan).expect("the plan can be put in place");
     }
 
+    /// Sets the server's wall clock ahead by this many seconds.
+    pub fn set_clock_ahead(&self, seconds: i64) {
+        let new = self.plan.with_extension("new");
+        std::os::unix::fs::symlink(seconds.to_string(), &new).expect("the link can be created");
+        std::fs::rename(&new, self.plan.with_extension("clock")).expect("the link can be put in place");
+    }
+
     /// Deactivates the fault.
     pub fn disarm(&self) {
         match std::fs::remove_file(&self.plan) {

@@ -59,7 +59,7 @@ impl Shared {
             cluster.peers[nth] = relay.port;
             relays.push(relay);
         }
-        cluster.wait_until_healthy(3);
+        cluster.wait_until_healthy_but_for_clocks();
         Self { cluster, relays, newest: AtomicI64::new(0), stop: AtomicBool::new(false) }
     }
 
@@ -187,7 +187,7 @@ fn network_faults_cause_no_stale_reads_or_lost_commits() {
     });
     println!("{} numbers were written, and {reads} reads were current", acknowledged.len());
     assert!(reads > 10 * troubles, "hardly anything was read: {reads}");
-    shared.cluster.wait_until_healthy(3);
+    shared.cluster.wait_until_healthy_but_for_clocks();
     let rows = shared.cluster.connect(1).ok("select id from t");
     let rows: Vec<i64> =
         rows.rows.iter().map(|row| row[0].as_ref().expect("a key").parse().expect("a number")).collect();

@@ -552,6 +552,7 @@ fn write_a_fixture() {
         Some("parts") => crate::fixture_parts::write(&name),
         Some("exclusions") => crate::cross_shard_exclusion::write_fixture(&name),
         Some("wait") => crate::commit_wait::write_fixture(&name),
+        Some("version") => crate::catalog_leases::upgrade::write_fixture(&name),
         Some("cql") => crate::cql::write_fixture(&name),
         Some("kafka") => crate::kafka::write_fixture(&name),
         Some("moving") => crate::moving::write_fixture(&name),

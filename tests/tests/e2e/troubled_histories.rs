@@ -61,12 +61,8 @@ fn start_clusters(rng: &mut StdRng) -> Cluster {
         prepare(&mut instance, number, rng);
         cluster.admit(instance);
     }
-    wait_until_healthy(&cluster);
+    cluster.wait_until_healthy_but_for_clocks();
     cluster
-}
-
-fn wait_until_healthy(cluster: &Cluster) {
-    cluster.until("All is well: 3 copies; hot/1: 3 copies; hot/2: 3 copies.");
 }
 
 /// Chooses the instances to hit: usually leaders, and sometimes random instances or all.
@@ -165,7 +161,7 @@ fn histories_are_serial_while_leaders_are_replaced() {
             inject_fault(&mut cluster.instances, &victims, rng);
         }
         lists.serve_at(cluster.instances.iter().map(Server::port).collect());
-        wait_until_healthy(&cluster);
+        cluster.wait_until_healthy_but_for_clocks();
     });
     // 08000 occurs while a replica set has lost its majority.
     lists.assert_no_errors_but(&["40001", "40P01", "08000"]);

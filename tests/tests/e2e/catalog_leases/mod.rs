@@ -4,10 +4,12 @@ pub(crate) mod bucket_moves;
 mod global_keys;
 mod growth;
 mod locate;
+mod network;
 mod network_partitions;
 mod sequences;
+mod sick_machines;
 mod transfers;
-mod upgrade;
+pub(crate) mod upgrade;
 
 use std::time::{Duration, Instant};
 

@@ -1,10 +1,10 @@
 //! Clients that move money between shards, and record each transfer in the same transaction.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cairn_tests::{Client, Cluster, Server, eventually, seed};
 use rand::rngs::StdRng;
@@ -23,6 +23,9 @@ struct Shared {
     committed: Mutex<BTreeSet<u64>>,
     aborted: Mutex<BTreeSet<u64>>,
     errors: Mutex<BTreeSet<(String, String)>>,
+    /// When each client last committed.
+    last_commits: Mutex<BTreeMap<usize, Instant>>,
+    longest_pause: Mutex<Duration>,
     is_done: AtomicBool,
 }
 
@@ -56,6 +59,19 @@ impl Transfers {
         eventually(90, "transfers commit", || count() >= wanted);
     }
 
+    /// Waits until the client of each of these instances has committed after `since`, and returns how long that took.
+    #[track_caller]
+    pub(super) fn until_served(&self, instances: &[usize], since: Instant) -> Duration {
+        let has_committed = |instance: &usize| self.shared.last_commits.lock().unwrap().get(instance) > Some(&since);
+        eventually(90, "the instances serve their clients", || instances.iter().all(has_committed));
+        since.elapsed()
+    }
+
+    /// Returns the longest time since the last call in which no client has committed.
+    pub(super) fn take_longest_pause(&self) -> Duration {
+        std::mem::take(&mut self.shared.longest_pause.lock().unwrap())
+    }
+
     /// Stops the clients. Checks that nothing was lost, doubled or torn, and that they saw only `allowed` errors.
     pub(super) fn check(mut self, client: &mut Client, allowed: &[&str]) {
         self.shared.is_done.store(true, SeqCst);
@@ -87,7 +103,7 @@ impl Shared {
         while !self.is_done.load(SeqCst) {
             let port = self.ports.lock().unwrap()[instance];
             if let Ok(mut client) = Client::connect(port) {
-                while !self.is_done.load(SeqCst) && self.transfer(&mut client, &mut rng) {
+                while !self.is_done.load(SeqCst) && self.transfer(instance, &mut client, &mut rng) {
                     thread::sleep(Duration::from_millis(20));
                 }
             }
@@ -96,7 +112,7 @@ impl Shared {
     }
 
     /// Returns whether the connection is still open.
-    fn transfer(&self, client: &mut Client, rng: &mut StdRng) -> bool {
+    fn transfer(&self, instance: usize, client: &mut Client, rng: &mut StdRng) -> bool {
         let (id, payer, payee) = (self.next.fetch_add(1, SeqCst), rng.random_range(1..=50), rng.random_range(51..=100));
         let statements = [
             "begin".to_owned(),
@@ -107,6 +123,10 @@ impl Shared {
         ];
         let Some(failure) = statements.iter().find_map(|statement| client.query(statement).err()) else {
             self.committed.lock().unwrap().insert(id);
+            let (mut last_commits, mut longest) =
+                (self.last_commits.lock().unwrap(), self.longest_pause.lock().unwrap());
+            *longest = last_commits.values().max().map(Instant::elapsed).unwrap_or_default().max(*longest);
+            last_commits.insert(instance, Instant::now());
             return true;
         };
         if failure.is_retryable() {

@@ -1,10 +1,12 @@
-//! A rolling upgrade from the release in `CAIRN_OLD_BIN`. `make upgrade` builds it and runs this.
+//! The cluster version, and rolling upgrades from the release in `CAIRN_OLD_BIN`. `make upgrade` builds the releases
+//! and runs those.
 
 use std::path::PathBuf;
 
 use cairn_tests::{Cluster, Server, eventually, server};
 
 use super::transfers::{SCHEMA, Transfers};
+use crate::fixture_objects::{SMALL_FILES, fixtures, pack, unpack};
 
 /// The first three instances are the primary replica set, and each further pair is a shard.
 const NAMES: [&str; 7] = ["default_1_1", "default_1_2", "default_1_3", "hot_1_1", "hot_1_2", "hot_2_1", "hot_2_2"];
@@ -42,6 +44,118 @@ fn leave_prepared(cluster: &mut Cluster, leader: usize) {
     eventually(60, "the coordinator has prepared", || admin.ok(&prepared).value() == "t");
     cluster.instances[leader].kill();
     cluster.instances[5..].iter().for_each(|instance| instance.signal(libc::SIGCONT));
+}
+
+fn cluster_version(cluster: &Cluster) -> Option<u64> {
+    let status: serde_json::Value = serde_json::from_str(&cluster.ask(0, &["status", "--json"]).ok()?).ok()?;
+    status["cluster_version"].as_u64()
+}
+
+/// Returns a killed instance whose directory has the cluster version.
+fn killed_with_version() -> Cluster {
+    let parameters = Vec::from_iter(SMALL_FILES.iter().filter_map(|parameter| parameter.split_once('=')));
+    let mut cluster = Cluster::default();
+    let mut instance = cluster.another(2);
+    parameters.iter().for_each(|(key, value)| instance.set_parameter(key, value));
+    cluster.admit(instance);
+    eventually(60, "the version is stored", || cluster.instances[0].stderr().contains("raised the cluster version"));
+    cluster.instances[0].kill();
+    cluster
+}
+
+pub(crate) fn write_fixture(name: &str) {
+    pack(&killed_with_version().instances[0].data(), name);
+}
+
+#[test]
+fn a_stored_cluster_version_is_read_and_not_stored_again() {
+    let mut cluster = killed_with_version();
+    for fixture in fixtures("version-") {
+        let instance = &mut cluster.instances[0];
+        instance.kill();
+        std::fs::remove_dir_all(instance.data()).expect("the directory is removed");
+        unpack(&fixture, &instance.data());
+        instance.restart().expect("the fixture opens");
+        eventually(60, "the version is known", || cluster_version(&cluster) >= Some(10));
+    }
+    let log = cluster.instances[0].stderr();
+    assert!(log.matches("version=10").count() <= 1, "{log}");
+}
+
+/// Upgrades a cluster of these instances under transfers, DDL and a kill. Each instance first goes back once.
+fn upgrade_with_way_back(names: &[&str], schema: &str) {
+    let old = PathBuf::from(std::env::var_os("CAIRN_OLD_BIN").expect("CAIRN_OLD_BIN names the earlier release"));
+    let mut cluster = Cluster::default();
+    for name in names {
+        let mut instance = cluster.another(3);
+        instance.set_program(old.clone());
+        match name.starts_with("hot") {
+            true => instance.set_parameter("instance.tier", "hot"),
+            false => instance.set_parameter("cluster.tier.hot.replication_factor", "3"),
+        }
+        cluster.admit(instance);
+    }
+    cluster.until("All is well");
+    cluster.connect(0).ok(schema);
+    let transfers = Transfers::start(&cluster);
+    let restart = |cluster: &mut Cluster, instance: usize, program: PathBuf, is_killed: bool| {
+        let server = &mut cluster.instances[instance];
+        if !is_killed {
+            server.terminate();
+        }
+        server.set_program(program);
+        server.restart().expect("the release opens the directory");
+        transfers.follow(cluster);
+        cluster.until("All is well");
+        transfers.go_on();
+    };
+    // Tiers come first.
+    for (step, instance) in (0..names.len()).rev().enumerate() {
+        restart(&mut cluster, instance, server::binary(), false);
+        if instance > 0 {
+            eventually(90, "the instance leads", || cluster.ask(0, &["transfer-leadership", names[instance]]).is_ok());
+        }
+        let ddl = format!(
+            "alter table transfer add column if not exists c{step} int default {step};
+            create index if not exists i{step} on transfer (payer, c{step})"
+        );
+        eventually(90, "DDL commits", || cluster.connect(instance).query(&ddl).is_ok());
+        if instance == 0 {
+            break;
+        }
+        if instance < 3 {
+            let status = cluster.status();
+            assert!(status.contains("Upgrade in progress") && status.contains(names[0]), "{status}");
+        }
+        restart(&mut cluster, instance, old.clone(), false);
+        restart(&mut cluster, instance, server::binary(), true);
+    }
+    eventually(60, "the upgrade ends", || cluster_version(&cluster) >= Some(10));
+    assert!(!cluster.status().contains("Upgrade in progress"));
+    println!("{} instances: the longest pause was {:.1?}", names.len(), transfers.take_longest_pause());
+    let mut client = cluster.connect(0);
+    transfers.check(&mut client, &["40001", "40003", "40P01", "57P01", "08000", "08006", "lost"]);
+    for step in 0..names.len() {
+        assert_eq!(client.ok(&format!("select distinct c{step} from transfer")).text(), step.to_string());
+    }
+
+    let last = &mut cluster.instances[names.len() - 1];
+    last.set_program(old);
+    let _ = last.restart();
+    eventually(60, "the earlier release is refused", || last.stderr().contains("upgrade this instance"));
+}
+
+#[test]
+#[ignore = "needs an earlier release: make upgrade"]
+fn rolling_upgrade_of_a_replica_set() {
+    upgrade_with_way_back(&NAMES[..3], &SCHEMA.replace(" distributed by (id) in tier hot", ""));
+}
+
+#[test]
+#[ignore = "needs an earlier release: make upgrade"]
+fn rolling_upgrade_of_a_sharded_cluster() {
+    let shards = ["hot_1_1", "hot_1_2", "hot_1_3", "hot_2_1", "hot_2_2", "hot_2_3"];
+    upgrade_with_way_back(&[&NAMES[..3], &shards].concat(), SCHEMA);
 }
 
 #[test]
