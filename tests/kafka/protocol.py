@@ -90,28 +90,52 @@ def lost_and_unreadable_batches_stop_the_worker_with_a_remedy():
     assert refused(broker.url).startswith("42704")
 
 
+def elect(broker: Broker, *runs: str) -> None:
+    """Starts a new epoch. Each run has the messages that the leader's log has of one epoch."""
+    letters = [(letter, epoch) for epoch, run in enumerate(runs) for letter in run]
+    broker.leader_epoch = len(runs) - 1
+    broker.partitions = [[batch(at, at, {at: own.encode()}, epoch=epoch) for at, (own, epoch) in enumerate(letters)]]
+
+
 @check
 def messages_that_replace_lost_ones_are_read():
-    def log(*runs):
-        letters = [(letter, epoch) for epoch, run in enumerate(runs) for letter in run]
-        return [[batch(at, at, {at: letter.encode()}, epoch=epoch) for at, (letter, epoch) in enumerate(letters)]]
-
-    def elect(*runs):
-        broker.leader_epoch = len(runs) - 1
-        broker.partitions = log(*runs)
-
     broker = Broker([])
-    elect("abcd")
+    elect(broker, "abcd")
     with reading(broker.url):
         until_read("abcd")
         sql("ALTER SUBSCRIPTION s DISABLE")
-        elect("ab", "efg")
+        elect(broker, "ab", "efg")
         sql("ALTER SUBSCRIPTION s ENABLE")
         until_read("abcdefg")
-        elect("ab", "e", "hijk")
+        elect(broker, "ab", "e", "hijk")
         until_read("abcdefghijk")
-        elect("ab", "e", "hijk", "l")
+        elect(broker, "ab", "e", "hijk", "l")
         until_read("abcdefghijkl")
+
+
+@check
+def a_leader_that_returns_with_unread_messages_of_an_old_epoch_is_followed() -> None:
+    broker = Broker([])
+    elect(broker, "ab", "", "cde")
+    with reading(broker.url):
+        until_read("abcde")
+        elect(broker, "a", "fg", "", "hij")
+        until_read("abcdefghij")
+        sql("ALTER SUBSCRIPTION s DISABLE")
+        elect(broker, "a", "fgkl", "", "", "mn")
+        sql("ALTER SUBSCRIPTION s ENABLE")
+        until_read("abcdefghijklmn")
+
+
+@check
+def an_election_before_the_first_message_skips_none() -> None:
+    for options in (", start = latest", ", skip_to = '0:3'"):
+        broker = Broker([])
+        elect(broker, "XXX")
+        with reading(broker.url, options):
+            until("SELECT lag FROM cairn_subscription", [(0,)])
+            elect(broker, "X", "abcd")
+            until_read("abcd")
 
 
 @check

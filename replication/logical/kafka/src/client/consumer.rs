@@ -1,7 +1,7 @@
 //! Reads the committed messages of all partitions of a topic, each in offset order. It joins no consumer group.
 //!
 //! After an unclean election, the new leader may lack messages that have been read, and reuse their offsets. Each position
-//! therefore has the leader epoch of its last batch, and goes back to where that epoch ends on a new leader (KIP-320).
+//! therefore has the leader epochs of its batches, and goes back to where a new leader's epochs differ (KIP-279, KIP-320).
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -15,7 +15,8 @@ use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use super::address::Endpoint;
 use super::batch::{Batches, Message};
 use super::broker::Request;
-use super::cluster::{Cluster, Edge, NO_EPOCH, READ_COMMITTED, Topic};
+use super::cluster::{Cluster, Edge, READ_COMMITTED, Topic};
+use super::epochs::Epochs;
 use super::{ATTEMPTS, CONNECTION_FAILURE, PAUSE, check_code, is_transient, protocol_error};
 use crate::options::skip_hint;
 
@@ -30,9 +31,6 @@ const LAST_VERSION_WITH_NAMES: i16 = 12;
 
 /// An offset for each partition.
 pub(crate) type Offsets = BTreeMap<i32, i64>;
-
-/// A leader epoch for each partition.
-pub(crate) type Epochs = BTreeMap<i32, i32>;
 
 /// Consecutive messages of a partition.
 pub(crate) struct Fetched {
@@ -53,8 +51,8 @@ pub(crate) struct Consumer<'a> {
     /// The epochs of the batches before those offsets, where known.
     epochs: Epochs,
     /// The epochs of the leaders whose logs are known to contain those batches.
-    validated: Epochs,
-    /// The positions that have gone back, until they are returned.
+    validated: BTreeMap<i32, i32>,
+    /// The positions that a validation has changed, until they are returned.
     rewound: Vec<Fetched>,
     /// The offsets up to which all transactions have ended.
     ends: Offsets,
@@ -68,7 +66,7 @@ pub(crate) struct Consumer<'a> {
 impl<'a> Consumer<'a> {
     /// Partitions without a position are read from their beginning.
     pub(crate) fn new(cluster: Cluster<'a>, topic: Topic, positions: Offsets, epochs: Epochs) -> Self {
-        let (validated, rewound) = (Epochs::new(), Vec::new());
+        let (validated, rewound) = (BTreeMap::new(), Vec::new());
         let (ends, received, refreshed) = (Offsets::new(), VecDeque::new(), Instant::now());
         Self {
             cluster,
@@ -128,7 +126,7 @@ impl<'a> Consumer<'a> {
             })?;
             messages.retain(|message| message.offset >= position);
             self.positions.insert(partition, batch.end);
-            self.epochs.insert(partition, batch.epoch);
+            self.epochs.entry(partition).or_default().record(batch.epoch, position);
             return Ok(Some(Fetched { partition, messages, end: batch.end, epoch: batch.epoch }));
         }
         Ok(None)
@@ -151,15 +149,29 @@ impl<'a> Consumer<'a> {
     /// Moves a position back if the partition has a new leader that lacks messages before it.
     fn validate(&mut self, partition: i32) -> Result<()> {
         let (leader_epoch, position) = (self.topic.epoch(partition), self.positions[&partition]);
-        let read_epoch = self.epochs.get(&partition).copied().unwrap_or(NO_EPOCH);
-        if read_epoch < 0 || leader_epoch < 0 || self.validated.get(&partition) == Some(&leader_epoch) {
+        if leader_epoch < 0 || self.validated.get(&partition) == Some(&leader_epoch) {
             return Ok(());
         }
-        let (epoch, end) = self.cluster.end_of_epoch(&self.topic, partition, read_epoch)?;
-        if end < 0 {
-            // The leader has not learnt of the newest epoch yet, or the topic has been restored from an older copy.
-            let message = format!("the leader of partition {partition} does not know epoch {read_epoch}");
-            return Err(Error::new(CONNECTION_FAILURE, message).with_hint(skip_hint(partition, position + 1)));
+        // A failed request must leave the history as it was.
+        let (mut history, mut end) = (self.epochs.get(&partition).cloned().unwrap_or_default(), position);
+        while let Some((read_epoch, start)) = history.last() {
+            let (known_epoch, known_end) = self.cluster.end_of_epoch(&self.topic, partition, read_epoch)?;
+            // A leader need not know a past epoch that has no batch.
+            if known_end < 0 && start >= end && read_epoch <= leader_epoch {
+                history.remove_after(read_epoch - 1);
+                continue;
+            }
+            if known_end < 0 {
+                // The leader has not learnt of the newest epoch yet, or the topic has been restored from an older copy.
+                let message = format!("the leader of partition {partition} does not know epoch {read_epoch}");
+                return Err(Error::new(CONNECTION_FAILURE, message).with_hint(skip_hint(partition, position + 1)));
+            }
+            end = end.min(known_end);
+            // The leader lacks the later epochs. It may have other messages at their offsets, even of an earlier epoch.
+            let Some(lost_from) = (known_epoch >= 0).then(|| history.remove_after(known_epoch)).flatten() else {
+                break;
+            };
+            end = end.min(lost_from);
         }
         if end < position {
             let topic = self.topic.name.0.as_str();
@@ -170,10 +182,13 @@ impl<'a> Consumer<'a> {
                 to = end,
                 "Kafka has lost messages that were read; rewinding"
             );
-            self.positions.insert(partition, end);
-            self.epochs.insert(partition, epoch);
-            self.rewound.push(Fetched { partition, messages: Vec::new(), end, epoch });
         }
+        // Before the first batch, the position needs an epoch too, or the next election could move it unnoticed.
+        let epoch = history.last().map_or(leader_epoch, |(epoch, _)| epoch);
+        history.record(epoch, end);
+        self.positions.insert(partition, end);
+        self.epochs.insert(partition, history);
+        self.rewound.push(Fetched { partition, messages: Vec::new(), end, epoch });
         self.validated.insert(partition, leader_epoch);
         Ok(())
     }

@@ -8,6 +8,7 @@ mod broker;
 mod cluster;
 mod compression;
 mod consumer;
+mod epochs;
 mod producer;
 mod sasl;
 
@@ -20,7 +21,8 @@ use kafka_protocol::ResponseError;
 pub(crate) use address::{Address, is_topic_character};
 pub(crate) use batch::Message;
 pub(crate) use cluster::{Cluster, Edge, Topic};
-pub(crate) use consumer::{Consumer, Epochs, Fetched, Offsets};
+pub(crate) use consumer::{Consumer, Fetched, Offsets};
+pub(crate) use epochs::Epochs;
 pub(crate) use producer::{Identity, Producer};
 
 /// Returns whether the caller has lost interest. Every wait for a broker polls it.

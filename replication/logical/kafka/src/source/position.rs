@@ -1,5 +1,6 @@
-//! The stored position of a source: its topic, and the next offset and last epoch of each partition, as JSON.
+//! The stored position of a source: its topic, and the next offset and recent epochs of each partition, as JSON.
 
+use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use cairn_client::{Error, Result};
@@ -14,9 +15,12 @@ pub(super) struct Position {
     pub(super) topic: String,
     topic_id: Uuid,
     pub(super) offsets: Offsets,
-    /// The leader epoch of the batch before each offset, where it is known.
-    #[serde(default)]
+    /// The leader epochs of the batches before each offset, where they are known.
+    #[serde(default, rename = "epoch_starts")]
     pub(super) epochs: Epochs,
+    /// An earlier format has only the last epoch of each partition.
+    #[serde(default, rename = "epochs", skip_serializing)]
+    last_epochs: BTreeMap<i32, i32>,
 }
 
 impl Position {
@@ -47,15 +51,19 @@ impl Position {
                 epochs.remove(&partition);
             }
         }
-        Ok(Self { topic: topic.name.0.to_string(), topic_id: topic.id, offsets, epochs })
+        Ok(Self { topic: topic.name.0.to_string(), topic_id: topic.id, offsets, epochs, last_epochs: BTreeMap::new() })
     }
 
     fn stored_offsets(text: &str, topic: &Topic) -> Result<(Offsets, Epochs)> {
-        let stored: Self = serde_json::from_str(text)
+        let mut stored: Self = serde_json::from_str(text)
             .map_err(|cause| Error::new("XX001", format!("invalid stored Kafka offsets: {cause}")))?;
         if stored.topic != topic.name.0.as_str() {
             return Err(Error::new("55000", format!("the stored offsets belong to Kafka topic \"{}\"", stored.topic))
                 .with_hint("Restore the connection URL, and create another subscription for the other topic."));
+        }
+        for (partition, epoch) in stored.last_epochs {
+            let offset = stored.offsets.get(&partition).copied().unwrap_or_default();
+            stored.epochs.entry(partition).or_default().record(epoch, offset);
         }
         topic.check_id(stored.topic_id).map(|()| (stored.offsets, stored.epochs))
     }

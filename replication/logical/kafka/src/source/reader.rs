@@ -92,7 +92,7 @@ impl<'a> Reader<'a> {
                 }
             }
             match self.entries.last_mut() {
-                Some(last) if last.partition == partition => (last.end, last.epoch) = (end, epoch),
+                Some(last) if (last.partition, last.epoch) == (partition, epoch) && last.end <= end => last.end = end,
                 _ => self.entries.push(Entry { partition, end, epoch, decoded: None }),
             }
         }

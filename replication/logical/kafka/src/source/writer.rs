@@ -80,10 +80,11 @@ impl<'a> Writer<'a> {
 
     fn commit(&mut self, entries: &[Entry], rows: &[&Row], rejected: &[Rejected<'_>]) -> Result<()> {
         let mut position = self.position.clone();
-        let last_entries = entries.chunk_by(|a, b| a.partition == b.partition).filter_map(<[Entry]>::last);
-        for entry in last_entries {
-            position.offsets.insert(entry.partition, entry.end);
-            position.epochs.insert(entry.partition, entry.epoch);
+        for run in entries.chunk_by(|a, b| (a.partition, a.epoch) == (b.partition, b.epoch) && a.end <= b.end) {
+            let (first, last) = (&run[0], &run[run.len() - 1]);
+            // After a rewind, the run starts before the stored offset.
+            let start = position.offsets.insert(first.partition, last.end).unwrap_or(first.end).min(first.end);
+            position.epochs.entry(first.partition).or_default().record(first.epoch, start);
         }
         self.transact(rows, rejected, &position).inspect_err(|_| self.connection.rollback())?;
         self.position = position;
