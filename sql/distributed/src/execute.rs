@@ -36,7 +36,7 @@ use crate::query::results::{self, RemoteResult};
 use crate::query::{compiled, counters, gather, partial, routing, sizes};
 use crate::schema::propagate;
 use crate::state::RemoteStateExt;
-use crate::transaction::{coordinator, move_cursors, snapshot};
+use crate::transaction::{coordinator, move_cursors, query_snapshot, snapshot};
 
 /// Returns the 0A000 error for an unsupported feature.
 pub(crate) fn unsupported(what: &str) -> SqlError {
@@ -274,7 +274,12 @@ async fn run_on_coordinator(
         whole
     };
     let Some(statement) = prepared.statement().filter(|_| locality::writes_remote_table(&prepared)) else {
-        return Ok(Err(gather::gather_remote_rows(backend, prepared, params, deadline).await?));
+        let is_source = query_snapshot::begin_source_query(backend, &prepared);
+        let gathered = gather::gather_remote_rows(backend, prepared, params, deadline).await;
+        if is_source {
+            query_snapshot::end_source_query(backend);
+        }
+        return Ok(Err(gathered?));
     };
     let nests =
         modify::fires_triggers(backend, &prepared) || remote_routines::routine_calls(backend, &prepared).may_see_writes;

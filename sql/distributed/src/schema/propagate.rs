@@ -44,7 +44,7 @@ use crate::query::gather;
 use crate::schema::provision::{self, Requirements};
 use crate::schema::{offline_move, partitions, redistribute, unused_copies};
 use crate::state::RemoteStateExt;
-use crate::transaction::{coordinator, recovery};
+use crate::transaction::{coordinator, query_snapshot, recovery};
 
 /// The initial values of added or retyped columns, by table and column.
 pub(crate) type InitialValues = BTreeMap<(Oid, usize), InitialValue>;
@@ -79,9 +79,12 @@ pub(crate) async fn fetch_rows_for_ddl(
     let prepared = ddl::lock_catalog_and_rebind(backend, prepared, deadline).await?.prepared;
     let Some(Statement::Ddl(ddl)) = prepared.statement() else { return Ok(prepared) };
     let Some(query) = source_query(ddl) else { return Ok(prepared) };
-    let Some(brought) = gather::gather_for_nested_query(backend, query, &prepared, params, deadline).await? else {
-        return Ok(prepared);
-    };
+    let is_source = query_snapshot::begin_source_query(backend, &prepared);
+    let gathered = gather::gather_for_nested_query(backend, query, &prepared, params, deadline).await;
+    if is_source {
+        query_snapshot::end_source_query(backend);
+    }
+    let Some(brought) = gathered? else { return Ok(prepared) };
     let mut ddl = ddl.clone();
     if let Ddl::CreateTableAs { query, .. } | Ddl::Refresh { query, .. } = &mut *ddl {
         *query = brought.query().cloned().map(Box::new);

@@ -14,6 +14,7 @@ use std::time::Instant;
 use cairn_sql_binder::tree::Statement;
 use cairn_sql_binder::utility::{IsolationLevel, Utility};
 use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::execute::locality::writes_remote_table;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_types::SqlError;
 use cairn_txn::Timestamp;
@@ -76,16 +77,40 @@ impl QuerySnapshot {
     }
 }
 
+fn has_query_snapshot(backend: &Backend) -> bool {
+    let state = backend.remote_state.get();
+    backend.state.active_ref().is_some_and(|active| active.isolation == IsolationLevel::Serializable)
+        && !(state.is_one_query() || pool::is_always_read_only(state, &backend.state))
+}
+
+/// Lets a block's statement that writes only on the coordinator fetch its rows as a query does, because a rollback would
+/// not validate them. If this returns true, call [`end_source_query`] after the fetch.
+pub(crate) fn begin_source_query(backend: &mut Backend, prepared: &Prepared) -> bool {
+    let applies = !backend.remote_state.get().only_reads
+        && backend.in_block()
+        && has_query_snapshot(backend)
+        && !(prepared.is_fragment || prepared.may_have_stages() || writes_remote_table(prepared));
+    if applies {
+        let query = SerializableQuery { uses_catalog_shard: uses_catalog_shard(&backend.catalog(), prepared) };
+        let state = backend.remote_state.get_mut();
+        (state.only_reads, state.serializable_query) = (true, Some(query));
+    }
+    applies
+}
+
+pub(crate) fn end_source_query(backend: &mut Backend) {
+    let state = backend.remote_state.get_mut();
+    (state.only_reads, state.serializable_query) = (false, None);
+    state.query_snapshot.begin_write();
+}
+
 /// Records what a statement is about to do. A query of undistributed tables gets the snapshot of the other shards.
 pub(crate) async fn begin_statement(
     backend: &mut Backend,
     prepared: &Prepared,
     deadline: Option<Instant>,
 ) -> Result<(), SqlError> {
-    let is_serializable =
-        backend.state.active_ref().is_some_and(|active| active.isolation == IsolationLevel::Serializable);
-    let state = backend.remote_state.get();
-    if !is_serializable || state.is_one_query() || pool::is_always_read_only(state, &backend.state) {
+    if !has_query_snapshot(backend) {
         return Ok(());
     }
     let utility = match prepared.statement() {

@@ -467,6 +467,7 @@ pub(crate) async fn hold_statement_snapshot(
     }
     let time = choose_statement_time(backend, replica_sets, deadline).await?;
     read_locally_at(backend, &time)?;
+    backend.leave_snapshot_of_caller();
     backend.remote_state.get_mut().holds_snapshot = true;
     let mut parts = backend.remote_state.get_mut().take_participants(replica_sets);
     let requests = join_all(parts.iter_mut().map(|part| {

@@ -157,6 +157,14 @@ impl Backend {
         Ok(())
     }
 
+    /// Makes a statement of a STABLE function read the transaction's current snapshot, as it does on other shards.
+    #[doc(hidden)]
+    pub fn leave_snapshot_of_caller(&mut self) {
+        if self.statement.frame.inherited_view.is_some() {
+            self.statement.scratch.view = self.statement.scratch.view.map(|view| view.at_current_snapshot());
+        }
+    }
+
     /// Rolls back the statement so that it can run again.
     pub fn restart_statement(&mut self) -> Result<(), SqlError> {
         self.statement.scratch.discard_progress();

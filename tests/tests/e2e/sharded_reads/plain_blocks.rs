@@ -38,6 +38,21 @@ fn check_sums(mut reader: Client) {
     }
 }
 
+/// Reads the total with one query that is a part of another statement.
+fn check_nested_sums(mut reader: Client) {
+    reader.ok("create temp table report (accounts bigint, total numeric)");
+    for _ in 0..number("CAIRN_SUMS", 60) / 3 {
+        for statement in [
+            "begin isolation level read committed; select * from stable_total()".to_owned(),
+            format!("begin; create temp table new_report (accounts, total) as {TOTAL}; table new_report"),
+            format!("begin; insert into report {TOTAL} returning *"),
+        ] {
+            assert_eq!(reader.ok(&statement).text(), BALANCED, "{statement}");
+            reader.ok("rollback");
+        }
+    }
+}
+
 fn sum_of_lines(text: &str) -> i64 {
     text.lines().map(|line| line.parse::<i64>().expect("a number")).sum()
 }
@@ -66,11 +81,13 @@ fn check_under_transfers(ports: &[u16], tier: &str) {
     let mut admin = connect(ports[0]);
     create_bank(&mut admin, tier);
     admin.ok(&format!(
-        "create function total(out bigint, out numeric) language plpgsql as $$ begin {TOTAL} into $1, $2; end $$"
+        "create function total(out bigint, out numeric) language plpgsql as $$ begin {TOTAL} into $1, $2; end $$;
+         create function stable_total(out bigint, out numeric) stable language plpgsql as $$ begin {TOTAL} into $1, $2; end $$"
     ));
     let transfers = Transfers::start(admin);
     for port in ports {
         check_sums(connect(*port));
+        check_nested_sums(connect(*port));
         check_lookups(connect(*port));
     }
     transfers.stop();
