@@ -87,6 +87,8 @@ impl<'a> Parameter<'a> {
             let mut text = String::new();
             write_array(value, matches!(*element, Type::JSON | Type::JSONB), DIMENSIONS_MAX, &mut text)?;
             Ok(Some(text))
+        } else if *element == Type::BYTEA && value.is_array() {
+            Err(invalid("a list is not a value of type bytea; pass bytes"))
         } else {
             let text = if value.is_string() { value.string() } else { value.compact() };
             text.map(Some).map_err(invalid)

@@ -329,6 +329,7 @@ fn parameters_keep_their_types_where_the_statement_accepts_them() {
     let typed =
         json!({"sql": "SELECT length(?), ? < ?", "params": ["\\x00", 9, 10], "types": ["bytea", "unknown", "unknown"]});
     assert_eq!(http.ok(typed)["rows"], json!([[1, false]]));
+    assert_eq!(http.outcome("", r#"{"sql": "SELECT ?::bytea", "params": [[0, 255]]}"#), "400 22023");
     assert_eq!(http.outcome("", r#"{"sql": "SELECT ?", "params": [1], "types": ["nothing"]}"#), "400 22023");
     assert_eq!(http.outcome("", r#"{"sql": "SELECT ?", "params": [1, 2]}"#), "400 08P01");
 }
