@@ -63,7 +63,9 @@ export function toText(value: unknown, type: string): string {
 }
 
 function jsonValue(_key: string, value: unknown): unknown {
-  return typeof value === "string" ? wellFormed(value) : value;
+  if (typeof value === "string") return wellFormed(value);
+  if (!isPlainObject(value) || Object.keys(value).every((key) => key === wellFormed(key))) return value;
+  return Object.fromEntries(Object.entries(value).map(([key, member]) => [wellFormed(key), member]));
 }
 
 function describe(value: unknown, isTyped: boolean): unknown {

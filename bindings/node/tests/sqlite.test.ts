@@ -86,6 +86,7 @@ void test("parameters keep their types", () => {
     ["?::text", ["a😀".slice(0, 2)], "a\ufffd"],
     ["?::text[]", [["😀".slice(1)]], ["\ufffd"]],
     ["?::jsonb", [{ a: "😀".slice(1) }], { a: "\ufffd" }],
+    ["?::jsonb", [{ ["😀".slice(1)]: 1 }], { "\ufffd": 1 }],
     ["?", [Uint8Array.of(0, 255).buffer], Buffer.of(0, 255)],
     ["?", [new DataView(Uint8Array.of(9, 0, 255).buffer, 1)], Buffer.of(0, 255)],
     ["?::bytea[]", [[runInNewContext("Uint8Array.of(255)")]], [Buffer.of(255)]],
