@@ -56,6 +56,13 @@ def test_arrow_omits_an_index_without_a_name() -> None:
     assert con.execute("TABLE t").fetch_arrow_table().column_names == ["i", "n"]
 
 
+def test_arrow_keeps_a_named_index_of_evenly_spaced_integers() -> None:
+    con, frame = sqlite3.connect(":memory:"), pd.DataFrame({"n": [7, 8, 9]}, pd.RangeIndex(10, 40, 10, name="id"))
+    con.insert_arrow("t", frame)
+    con.insert_arrow("t", frame.iloc[:0:-1])
+    assert con.execute("SELECT id, n FROM t ORDER BY 1").fetchall() == [(10, 7), (20, 8), (20, 8), (30, 9), (30, 9)]
+
+
 def test_arrow_takes_a_schema() -> None:
     con, frame = dbapi2.connect(":memory:", autocommit=True), pl.DataFrame({"i": [1]})
     con.executescript('CREATE SCHEMA s; CREATE TABLE s.t (i int); CREATE TABLE "v1.0" (i int)')
@@ -64,6 +71,8 @@ def test_arrow_takes_a_schema() -> None:
         assert con.execute(f"TABLE {stored}").fetchall() == [(1,)]
     with pytest.raises(dbapi2.Error, match='schema "absent"'):
         con.insert_arrow("absent.t", frame)
+    with pytest.raises(dbapi2.ProgrammingError, match="neither"):
+        con.insert_arrow("postgres.s.t", frame)
 
 
 def test_arrow_types_do_not_depend_on_the_values() -> None:
@@ -75,6 +84,9 @@ def test_arrow_types_do_not_depend_on_the_values() -> None:
             "decimal128(10, 2)", "decimal256(50, 1)", "list<item: decimal128(7, 3)>", "decimal128(38, 20)", "string",
             "string",
         ]  # fmt: skip
+    for count in (0, 1):
+        small = con.execute("SELECT 0.001::numeric(2, 4) LIMIT ?", [count]).fetch_arrow_table()
+        assert str(small.schema.types[0]) == "decimal128(4, 4)"
     assert con.execute("SELECT 1e30 AS n").fetch_arrow_table().to_pylist() == [{"n": 10**30}]
 
 

@@ -8,7 +8,7 @@ import re
 from typing import Any
 
 from ._connection import Connection
-from ._errors import DataError, NotSupportedError
+from ._errors import DataError, NotSupportedError, ProgrammingError
 from ._values import CONVERTERS_WITH_INTERVALS, Description
 
 pa: Any = importlib.import_module("pyarrow")
@@ -60,6 +60,8 @@ def _to_decimals(values: list[Any], digits: tuple[int, int] | None) -> Any:
     if not all(value is None or value.is_finite() for value in values):
         raise ValueError("a decimal must be finite")
     precision, scale = digits or _DEFAULT_DIGITS
+    # SQL allows a scale above the precision, but pyarrow's values do not.
+    precision = max(precision, scale)
     try:
         return pa.array(values, (pa.decimal128 if precision <= 38 else pa.decimal256)(precision, scale))
     except ValueError:
@@ -117,11 +119,19 @@ def _quote(name: str) -> str:
     return '"' + name.replace('"', '""') + '"'
 
 
-def _without_row_labels(table: Any) -> Any:
-    """Removes the index of a pandas frame, unless it has a name."""
-    labels = (table.schema.pandas_metadata or {}).get("index_columns", [])
-    unnamed = [name for name in table.column_names if name in labels and re.fullmatch(r"__index_level_\d+__", name)]
-    return table.drop_columns(unnamed)
+def _to_arrow(data: object) -> Any:
+    """Converts a frame. A level of a pandas index becomes a column if it has a name."""
+    table = pa.table(data)
+    for label in (table.schema.pandas_metadata or {}).get("index_columns", []):
+        if isinstance(label, str):
+            if label in table.column_names and re.fullmatch(r"__index_level_\d+__", label):
+                table = table.drop_columns([label])
+        elif label["name"] is not None and str(label["name"]) not in table.column_names:
+            # pyarrow keeps evenly spaced integers only as metadata, which a slice of the table does not update.
+            values = range(label["start"], label["stop"], label["step"])
+            if len(values) == table.num_rows:
+                table = table.append_column(str(label["name"]), pa.array(values, pa.int64()))
+    return table
 
 
 def _exists(connection: Connection, name: str) -> bool:
@@ -132,13 +142,15 @@ def _sql_name(connection: Connection, name: str) -> str:
     """Quotes `table` or `schema.table`. The name of an existing table may itself contain a dot."""
     parts = _QUALIFIED_NAME.fullmatch(name)
     if not parts:
+        if "." in name and not _exists(connection, _quote(name)):
+            raise ProgrammingError(f'"{name}" is neither "table" nor "schema.table"', "42602")
         return _quote(name)
     qualified = ".".join(part if part.startswith('"') else _quote(part) for part in parts.groups())
     return _quote(name) if _exists(connection, _quote(name)) and not _exists(connection, qualified) else qualified
 
 
 def insert(connection: Connection, name: str, data: object) -> int:
-    table = _without_row_labels(pa.table(data))
+    table = _to_arrow(data)
     commits = connection.autocommit and not connection.in_transaction
     if not connection.in_transaction:
         connection.executescript("BEGIN")
