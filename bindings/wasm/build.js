@@ -29,5 +29,6 @@ for (const name of CONTRIB.split(/\s+/)) {
 
 const manifest = { ...JSON.parse(readFileSync("package.json", "utf8")), version };
 delete manifest.devDependencies;
+delete manifest.overrides;
 delete manifest.prettier;
 writeFileSync(`${outdir}/package.json`, JSON.stringify(manifest, null, 2));

@@ -2,8 +2,9 @@
 
 import { failure, type Notice } from "./error.js";
 import { type Extensions, setUpExtensions } from "./extensions.js";
+import { DumpHost } from "./pg-dump.js";
 import { type BackendMessage, concat, Reader, Writer } from "./protocol.js";
-import type { Bytes, Connector } from "./server.js";
+import type { BlockingConnector, Bytes, Connector } from "./server.js";
 import { Session } from "./session.js";
 import { quoteIdentifier } from "./sql-text.js";
 import { type DescribeQueryResult, type QueryOptions, type Results, type Row, Statements } from "./statements.js";
@@ -80,11 +81,13 @@ export class Connection {
   #closeExtensions: (() => Promise<void>) | undefined;
   #session!: Session;
   #statements!: Statements;
+  /** Set once the session is open, if the database runs on this thread. */
+  #dumpHost: DumpHost | undefined;
   #isOpen = false;
   #closing: Promise<void> | undefined;
 
   /** Use `Db.connect`. */
-  constructor(server: Promise<Connector>, options: SessionOptions) {
+  constructor(server: Promise<Connector | (Connector & BlockingConnector)>, options: SessionOptions) {
     const opened = this.#exchanges.run(async () => {
       const { username: user = "postgres", database = "postgres", settings } = options;
       const events = {
@@ -92,7 +95,9 @@ export class Connection {
         onEnd: this.#keepListening.bind(this),
         onConnect: () => this.#connectListeners.forEach((listener) => queueMicrotask(listener)),
       };
-      this.#session = new Session(await server, { ...settings, user, database }, events);
+      const [connector, parameters] = [await server, { ...settings, user, database }];
+      this.#session = new Session(connector, parameters, events);
+      if ("connectBlocking" in connector) this.#dumpHost = new DumpHost(connector, parameters);
       this.#statements = new Statements(this.#session, options);
       const extensions = await setUpExtensions(this, options.extensions ?? {});
       await this.#session.connected();
@@ -215,8 +220,11 @@ export class Connection {
     return (await this.execProtocol(message, { throwOnError: false })).data;
   }
 
-  async execProtocolRawStream(message: Uint8Array, options: { onRawData(data: Uint8Array): void }): Promise<void> {
-    options.onRawData(await this.execProtocolRaw(message));
+  execProtocolRawStream(message: Uint8Array, options: { onRawData(data: Uint8Array): void }): Promise<void> {
+    // This method is not `async`, so that an exception stops pg_dump.
+    const response = this.#dumpHost?.exchange(message);
+    if (response) return Promise.resolve(options.onRawData(response));
+    return this.execProtocolRaw(message).then((data) => options.onRawData(data));
   }
 
   /** Calls `callback` for each NOTIFY of any session on this channel. Returns the function that stops that. */
@@ -266,10 +274,10 @@ export class Connection {
     return this.#exchange(() => undefined);
   }
 
-  /** PGlite's Emscripten module, which `pgDump` of `pglite-tools` needs. */
-  get Module(): never {
-    const hint = "Instead of pgDump, run cairn dump on the result of bake().";
-    throw failure("0A000", "PGlite's Emscripten module is not supported", hint);
+  /** Has only what `pgDump` of `pglite-tools` needs of PGlite's Emscripten module. */
+  get Module(): { FS: object } {
+    if (this.#dumpHost) return this.#dumpHost.expectClient();
+    throw failure("0A000", "pgDump is not supported for an OPFS database", "Pass the result of clone() to pgDump.");
   }
 
   /** Does nothing, because each type is looked up on its first use. */

@@ -2,7 +2,7 @@
 
 import { type DatabaseError, failure } from "./error.js";
 import { Instance } from "./module.js";
-import type { Bytes, Channel, ExportFormat, Receiver, Server } from "./server.js";
+import type { BlockingChannel, BlockingConnector, Bytes, Channel, ExportFormat, Receiver, Server } from "./server.js";
 import { type Storage, writeArchive } from "./storage.js";
 import { KeepAlive, monotonicMs, nextTask, startTimer } from "./timers.js";
 
@@ -12,7 +12,7 @@ const TIMER_MS_MAX = 60_000;
 
 export const closedError = (): DatabaseError => failure("08003", "the database is closed");
 
-export class Engine implements Server {
+export class Engine implements Server, BlockingConnector {
   #instance: Instance | undefined;
   #starting: Promise<Instance> | undefined;
   #isClosed = false;
@@ -41,13 +41,19 @@ export class Engine implements Server {
 
   async connect(receiver: Receiver): Promise<Channel> {
     const instance = await this.start();
-    if (instance !== this.#instance) return this.connect(receiver);
+    return instance === this.#instance ? this.connectBlocking(receiver) : this.connect(receiver);
+  }
+
+  connectBlocking(receiver: Receiver): BlockingChannel {
+    const instance = this.#instance;
+    if (!instance) throw closedError();
     const [{ exports }, connection] = [instance, ++this.#lastConnection];
     this.#receivers.set(connection, receiver);
     this.#run(instance, () => exports.cairn_connect(connection));
     return {
       send: (bytes) => this.#run(instance, () => (instance.setInput(bytes), exports.cairn_send(connection))),
       close: () => this.#run(instance, () => exports.cairn_disconnect(connection)),
+      poll: () => (this.#run(instance), this.#isBusy),
     };
   }
 

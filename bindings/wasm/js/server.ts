@@ -19,6 +19,17 @@ export interface Channel {
   close(): void;
 }
 
+export interface BlockingChannel extends Channel {
+  /** Runs the database for one time slice. Returns whether it has more to do. */
+  poll(): boolean;
+}
+
+/** A database on this thread, for a client that cannot return to the event loop. */
+export interface BlockingConnector {
+  /** Fails unless the database is running. */
+  connectBlocking(receiver: Receiver): BlockingChannel;
+}
+
 export type ExportFormat = "baked" | "archive";
 
 /** What a session needs of a database. */

@@ -22,6 +22,12 @@ export function isStartupMessage(bytes: Uint8Array): boolean {
   return int32At(bytes, 0) === bytes.length && int32At(bytes, 4) >> 16 === PROTOCOL_VERSION >> 16;
 }
 
+export function startupMessage(parameters: Record<string, string>): Uint8Array {
+  const startup = new Writer().begin("").int32(PROTOCOL_VERSION);
+  for (const text of Object.entries(parameters).flat()) startup.string(text);
+  return startup.string("").finish();
+}
+
 export interface WireEvents {
   onNotification(channel: string, payload: string): void;
   onEnd(): void;
@@ -52,10 +58,9 @@ export class Wire implements Receiver {
   ) {}
 
   async open(parameters: Record<string, string>): Promise<void> {
-    const startup = new Writer().begin("").int32(PROTOCOL_VERSION);
-    for (const text of Object.entries(parameters).flat()) startup.string(text);
+    const startup = startupMessage(parameters);
     this.#channel = await this.server.connect(this);
-    await this.#send(startup.string("").finish());
+    await this.#send(startup);
   }
 
   /** Sends whole messages, and returns their responses. It returns early if the server waits for COPY data. */

@@ -8,6 +8,7 @@ import fs from "node:fs";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { test } from "node:test";
+import type { pgDump } from "@electric-sql/pglite-tools/pg_dump";
 import type * as Cairn from "cairn-wasm";
 import type { live } from "cairn-wasm/live";
 import * as esbuild from "esbuild";
@@ -21,6 +22,7 @@ declare const window: {
   worker: Worker;
   heard: string;
   live: typeof live;
+  pgDump: typeof pgDump;
   acknowledge(id: number): void;
 };
 
@@ -50,7 +52,8 @@ fs.writeFileSync(
   `<script type="module">
   import { Db } from "./node_modules/cairn-wasm/index.js";
   import { live } from "./node_modules/cairn-wasm/live.js";
-  Object.assign(window, { Db, live });
+  import { pgDump } from "./node_modules/@electric-sql/pglite-tools/dist/pg_dump.js";
+  Object.assign(window, { Db, live, pgDump });
   window.Worker = class extends Worker { constructor(url) { super(url); window.worker = this; } };
 </script>`,
 );
@@ -266,6 +269,18 @@ await test("deep recursion in the worker leaves the session open", async () => {
   await run(page, "SET my.state = kept");
   for (const deep of ["f()", "abs(".repeat(20_000)]) assert.match(await run(page, `SELECT ${deep}`), /^54001 /);
   assert.equal(await run(page, "SHOW my.state"), "kept");
+  await page.close();
+});
+
+await test("pgDump refuses an OPFS database, and dumps its clone", async () => {
+  const page = await tab("dump");
+  await run(page, "CREATE TABLE t AS SELECT 7 AS a");
+  const [refusal, script] = await page.evaluate(async () => [
+    await window.pgDump({ pg: window.db }).catch((error: Cairn.DatabaseError) => error.code),
+    await (await window.pgDump({ pg: await window.db.clone() })).text(),
+  ]);
+  assert.equal(refusal, "0A000");
+  assert.match(script, /INSERT INTO public.t VALUES \(7\)/);
   await page.close();
 });
 

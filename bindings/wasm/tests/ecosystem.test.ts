@@ -127,7 +127,6 @@ await test("a client's first and last messages leave the session as it is", asyn
 
 await test("PGlite's other members", async () => {
   assert.deepEqual([types.parsers[types.INT4]!("1", types.INT4), types.serializers[types.JSONB]!([1])], [1, "[1]"]);
-  assert.throws(() => db.Module, { code: "0A000" });
   await db.syncToFs();
   await db[Symbol.asyncDispose]();
   assert.ok(db.closed);
