@@ -328,6 +328,31 @@ fn explain_keeps_names_whole_and_measures_each_operator() {
 }
 
 #[test]
+fn a_scan_of_many_rows_hashes_the_small_table_that_it_joins() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    create_tickets(&mut client, "memtx");
+    client.ok("create table city (id int primary key, name char(9), rate numeric);
+         insert into city select i, nullif('city ' || i / 2, 'city 0'), round(i / 3, i % 3) from generate_series(1, 99) i;
+         analyze ticket, city; set cairn.executor = short");
+    let hashed = |client: &mut Client, query: &str| {
+        let text = client.ok(&format!("explain {query}")).text();
+        text.split_once("Hash Cond").map(|(_, input)| input.contains("on city"))
+    };
+    for join in ["join", "left join"] {
+        let from = format!("from ticket t {join} city c on c.id = t.city");
+        assert_eq!(hashed(&mut client, &format!("select name {from}")), Some(true), "{join}");
+        for few in ["where t.id < 50", "limit 5", "order by t.id limit 5"] {
+            assert_eq!(hashed(&mut client, &format!("select name {from} {few}")), None, "{join} {few}");
+        }
+        for keys in ["name", "name, t.id / 100", "rollup (t.id / 7, name)", "rate"] {
+            let groups = format!("select count(*) n, sum(t.id) s {from} group by {keys}");
+            assert_reads(&mut client, &format!("select count(*), sum(n * s) from ({groups}) g"), 10_000);
+        }
+    }
+}
+
+#[test]
 fn pg_stats_shows_only_what_a_role_may_read() {
     let server = Server::start(&[]);
     let mut client = server.connect();

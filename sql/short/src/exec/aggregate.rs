@@ -4,9 +4,9 @@
 //! results of the calls and the values of the GROUPING() calls. If the input is sorted by some keys, groups are returned
 //! whenever those change.
 
-use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
+use cairn_sql_types::compare::HashKey;
 use cairn_sql_types::kernel::{Aggregate as Kernel, AggregateState};
 use cairn_sql_types::{Datum, TypeId, guard};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -76,6 +76,11 @@ enum Phase {
 struct Groups {
     positions: FxHashMap<RowKey, usize>,
     groups: Vec<Group>,
+    /// The buffer for the key of a lookup.
+    key: Vec<HashKey>,
+    /// The group of the last row, and whether the row before had it too.
+    last: usize,
+    is_repeating: bool,
 }
 
 struct Group {
@@ -121,14 +126,9 @@ impl Aggregate {
             }
         }
         let mut bytes = 0;
-        for (set, Groups { positions, groups }) in plan.sets.iter().zip(&mut self.sets) {
-            let position = match set.keys.is_empty() {
-                true => 0,
-                false => match positions.entry(row_key(&set.keys, row)) {
-                    Entry::Occupied(known) => *known.get(),
-                    Entry::Vacant(new) => *new.insert(groups.len()),
-                },
-            };
+        for (set, own) in plan.sets.iter().zip(&mut self.sets) {
+            let position = if set.keys.is_empty() { 0 } else { own.position(&set.keys, row) };
+            let groups = &mut own.groups;
             if position == groups.len() {
                 groups.push(Group::new(plan, set, row));
                 bytes += 2 * bytes_of(&row[..plan.keys]) + 64 * plan.calls.len();
@@ -156,6 +156,7 @@ impl Aggregate {
         for set in &mut self.sets {
             set.positions.clear();
             set.groups.clear();
+            set.is_repeating = false;
         }
         (self.phase, self.run) = (Phase::Reading, None);
         self.memory.release();
@@ -194,6 +195,30 @@ impl Operator for Aggregate {
     fn rewind(&mut self) {
         self.input.rewind();
         self.clear();
+    }
+}
+
+impl Groups {
+    /// Returns the position of a row's group. If it is new, the caller must append the group.
+    #[inline]
+    fn position(&mut self, columns: &[(usize, TypeId)], row: &[Datum]) -> usize {
+        // The rows of a group often follow each other, such as the matches of one outer row of a join.
+        if self.is_repeating {
+            let keys = &self.groups[self.last].keys;
+            if columns.iter().all(|(column, ty)| row[*column].same(*ty, &keys[*column])) {
+                return self.last;
+            }
+        }
+        for (column, ty) in columns {
+            self.key.push(HashKey { ty: *ty, datum: row[*column].clone() });
+        }
+        let position = self.positions.get(&self.key[..]).copied().unwrap_or_else(|| {
+            self.positions.insert(self.key.drain(..).collect(), self.groups.len());
+            self.groups.len()
+        });
+        self.key.clear();
+        self.is_repeating = std::mem::replace(&mut self.last, position) == position;
+        position
     }
 }
 

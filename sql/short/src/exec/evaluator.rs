@@ -117,9 +117,12 @@ impl Evaluator {
     #[inline]
     fn value(&mut self, at: usize, cx: &mut Context<'_, '_>) -> Result<Datum, Stop> {
         let expression = &self.expressions[at];
-        match expression.has_requests {
-            true => self.value_with_requests(at, cx),
-            false => Ok(expression.code.eval(&cx.frame())?),
+        match expression.code {
+            Code::Column { source, column } | Code::TextColumn { source, column } => {
+                Ok(cx.state.registers[usize::from(source)].source().column(usize::from(column))?)
+            }
+            _ if expression.has_requests => self.value_with_requests(at, cx),
+            _ => Ok(expression.code.eval(&cx.frame())?),
         }
     }
 

@@ -142,6 +142,7 @@ impl Materialize {
 }
 
 /// Drains the values into a key. Returns `None` if one is NULL, which equals nothing.
+#[inline]
 fn hash_key(values: &mut Vec<Datum>, kinds: &[TypeId]) -> Option<RowKey> {
     let key = |(value, ty): (Datum, &TypeId)| {
         let datum = match value {
@@ -152,7 +153,10 @@ fn hash_key(values: &mut Vec<Datum>, kinds: &[TypeId]) -> Option<RowKey> {
         };
         Some(HashKey { ty: *ty, datum })
     };
-    values.drain(..).zip(kinds).map(key).collect()
+    match kinds {
+        [only] => key((values.pop()?, only)).map(|key| RowKey::from_buf([key])),
+        _ => values.drain(..).zip(kinds).map(key).collect(),
+    }
 }
 
 impl Operator for Materialize {

@@ -21,8 +21,9 @@ pub(crate) struct Register {
     content: Content,
     /// The layout of stored rows, if the relation is a table.
     layout: Option<Arc<RowLayout>>,
-    key: Vec<u8>,
-    row: Vec<u8>,
+    /// The key of a stored row, followed by the row.
+    entry: Vec<u8>,
+    key_length: usize,
     values: Vec<Datum>,
     /// The number of changes so far. A result that depends on the register is valid until it increases.
     version: u64,
@@ -59,7 +60,10 @@ impl Register {
     #[inline]
     pub(crate) fn source(&self) -> Source<'_> {
         match (self.content, &self.layout) {
-            (Content::Stored, Some(layout)) => Source::Row { layout, key: &self.key, row: &self.row },
+            (Content::Stored, Some(layout)) => {
+                let (key, row) = self.entry.split_at(self.key_length);
+                Source::Row { layout, key, row }
+            }
             (Content::Values, _) => Source::Values(&self.values),
             _ => Source::Empty,
         }
@@ -92,11 +96,17 @@ impl Register {
     /// Stores a copy of a table row.
     #[inline]
     pub(crate) fn set_stored(&mut self, key: &[u8], row: &[u8]) {
+        self.set_entry(key, key.len());
+        self.entry.extend_from_slice(row);
+    }
+
+    /// Stores a copy of a key that is followed by its table row.
+    #[inline]
+    pub(crate) fn set_entry(&mut self, entry: &[u8], key_length: usize) {
         self.change(Content::Stored);
-        self.key.clear();
-        self.key.extend_from_slice(key);
-        self.row.clear();
-        self.row.extend_from_slice(row);
+        self.entry.clear();
+        self.entry.extend_from_slice(entry);
+        self.key_length = key_length;
     }
 
     /// Changes the layout of stored rows, for a register that the partitions of a table share.
@@ -131,7 +141,8 @@ impl RowSource for Register {
     }
 
     fn partition_row(&self) -> Option<(u32, &[u8])> {
-        let (partition, key) = crate::partition::split_key(&self.key).filter(|_| self.content == Content::Stored)?;
+        let key = &self.entry[..self.key_length];
+        let (partition, key) = crate::partition::split_key(key).filter(|_| self.content == Content::Stored)?;
         Some((partition.0, key))
     }
 }
@@ -146,7 +157,7 @@ impl SavedRow {
     pub(crate) fn of(registers: &[Register], ids: &[RegisterId]) -> Self {
         let save = |register: &Register| match register.content {
             Content::Empty => SavedRegister::Empty,
-            Content::Stored => SavedRegister::Stored([&register.key[..], &register.row].concat(), register.key.len()),
+            Content::Stored => SavedRegister::Stored(register.entry.clone(), register.key_length),
             Content::Values => match &register.values[..] {
                 [value] => SavedRegister::Value(value.clone()),
                 values => SavedRegister::Values(values.to_vec()),
@@ -164,7 +175,7 @@ impl SavedRow {
             let register = &mut registers[*id];
             match saved {
                 SavedRegister::Empty => register.clear(),
-                SavedRegister::Stored(bytes, key) => register.set_stored(&bytes[..*key], &bytes[*key..]),
+                SavedRegister::Stored(bytes, key) => register.set_entry(bytes, *key),
                 SavedRegister::Value(value) => register.values_mut().push(value.clone()),
                 SavedRegister::Values(values) => register.values_mut().extend_from_slice(values),
             }

@@ -143,8 +143,15 @@ struct Batch {
 impl Batch {
     #[inline]
     fn entry(&self, at: usize) -> (&[u8], &[u8]) {
+        let (bytes, key_length) = self.joined_entry(at);
+        bytes.split_at(key_length)
+    }
+
+    /// Returns the key followed by the value, and the key's length.
+    #[inline]
+    fn joined_entry(&self, at: usize) -> (&[u8], usize) {
         let (start, (middle, end)) = (at.checked_sub(1).map_or(0, |before| self.ends[before].1), self.ends[at]);
-        (&self.bytes[start..middle], &self.bytes[middle..end])
+        (&self.bytes[start..end], middle - start)
     }
 
     /// Appends one of at most `wanted` entries. Once a few have been found, it reserves room for all.
@@ -312,11 +319,12 @@ impl Scan {
             return Ok(false);
         }
         let (ScanTarget { shape, output, .. }, usage) = (&*self.plan.target, self.plan.target.usage());
-        let (key, value) = self.batch.entry(self.batch.next);
+        let (entry, key_length) = self.batch.joined_entry(self.batch.next);
+        let (key, value) = entry.split_at(key_length);
         match shape.index(self.plan.index) {
             None => {
                 cx.work.count(1)?;
-                cx.register(*output).set_stored(key, value);
+                cx.register(*output).set_entry(entry, key_length);
             }
             Some(index) if usage.is_index_only => {
                 cx.work.count(1)?;

@@ -23,6 +23,11 @@ const STARTS_MAX: usize = 8;
 /// of a join method therefore assumes at least this many.
 const OUTER_ROWS_MIN: f64 = 5.0;
 
+/// A hash table may replace lookups in an index if there are at least this many, and this many for each row of the table.
+/// The lookups would then read nearly all rows too.
+const HASHED_LOOKUPS_MIN: f64 = 1000.0;
+const HASHED_LOOKUPS_PER_ROW: f64 = 4.0;
+
 /// A set of items, by position.
 type ItemSet = u64;
 
@@ -250,7 +255,8 @@ impl JoinSearch<'_, '_> {
         let loops = self.goal.loops;
         let weight = |step: &Step| step.cost.once / loops + rows * step.cost.total;
         // An index join reads, and conflicts with, only the rows that it needs.
-        if !is_found_by_key(&step.input, &self.items[at]) && (!outer.is_single || loops > 1.0) {
+        let needs_few = is_found_by_key(&step.input, &self.items[at]) && !self.looks_up_all(&step.input, outer);
+        if !needs_few && (!outer.is_single || loops > 1.0) {
             let must_buffer = has_volatile_rows(self.items[at].from);
             let buffered = self.buffered_step(at, conjuncts)?;
             step = buffered.filter(|buffered| must_buffer || weight(buffered) < weight(&step)).unwrap_or(step);
@@ -261,6 +267,18 @@ impl JoinSearch<'_, '_> {
             step.left = Some(in_test_order(&testable));
         }
         Ok(step)
+    }
+
+    /// Returns whether the outer rows are so many that an index join would look up each row of a table several times.
+    fn looks_up_all(&self, input: &Input, outer: &JoinPath) -> bool {
+        let Source::Table(_, shape, ..) = &input.source else { return false };
+        let may_stop = self.goal.limit.is_some() && (self.goal.order.is_empty() || outer.sorted > 0);
+        // If the estimate is wrong, the hash table costs about as much as this scan.
+        let scans_all = matches!(&outer.steps[0].input.source, Source::Table(.., used) if used.is_empty());
+        scans_all
+            && !may_stop
+            && outer.cost.rows >= HASHED_LOOKUPS_MIN
+            && outer.cost.rows >= HASHED_LOOKUPS_PER_ROW * self.planner.statistics(&shape.table).rows()
     }
 
     /// Returns the conjuncts of ON that read only the outer row, and guard a join condition that can fail.
