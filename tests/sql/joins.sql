@@ -85,3 +85,20 @@ select day, count(id), sum(id) from pages left join visits using (day) group by 
 select count(*), sum(id) from visits v join pages p on v.page is not distinct from p.page;
 select count(*), sum(id) from visits v where not exists (select from pages p where p.page = v.page);
 select count(*), sum(id) from visits v join pages p on (v.page, 60 / (v.page - 3)) = (p.page, 60 / nullif(p.page - 3, 0));
+-- Buffered rows that match many times, and whose values the join therefore keeps decoded.
+create table labels (page int2 primary key, name text, unread text, weight numeric);
+insert into labels select i, nullif('page ' || i / 2, 'page 0'), repeat('x', 100), round(i / 3, 1) from generate_series(0, 5) i;
+create table split_labels (like labels) partition by range (page);
+create table low_labels partition of split_labels for values from (0) to (3);
+create table high_labels partition of split_labels default;
+insert into split_labels table labels;
+select name, weight, count(*), sum(id) from visits left join labels using (page) group by 1, 2 order by 1, 2;
+select l::text, count(*) from visits join labels l using (page) group by 1 order by 1;
+select count(distinct l.ctid), count(*) from visits join labels l using (page);
+select count(distinct p.ctid), count(*) from visits join pages p using (page);
+select l.tableoid::regclass::text, name, count(*) from visits join split_labels l using (page) group by 1, 2 order by 1, 2;
+select name, count(*) from visits full join split_labels using (page) group by rollup (name) order by 1, 2;
+select count(*), max(name) from (select name from visits join labels l using (page) for update of l) locked;
+select sum((select count(*) from split_labels s where s.name = l.name and s.page <= v.id)) from visits v join labels l using (page) where id < 3000;
+update visits v set wide = length(l.name) + l.weight from labels l where l.page = v.page;
+select wide, count(*) from visits where wide < 100 group by wide order by wide;

@@ -93,8 +93,10 @@ impl Builder<'_> {
         let epoch = self.epoch.filter(|_| self.effects > effects);
         let depends = self.outer_registers(mark).into_iter().chain(epoch).collect();
         let probe = self.expressions(keys.iter().map(|key| key.sides().1))?;
-        let (kinds, registers) = (keys.iter().map(|key| key.kind).collect(), input.registers.into());
-        Ok((MaterializePlan { input: input.node, registers, depends, keys: own, probe, kinds }, input.explain))
+        let kinds = keys.iter().map(|key| key.kind).enumerate().collect();
+        let table = self.tables.iter().map(|table| &table.target).find(|target| input.registers == [target.output]);
+        let (registers, table) = (input.registers.into(), table.cloned());
+        Ok((MaterializePlan { input: input.node, registers, depends, keys: own, probe, kinds, table }, input.explain))
     }
 
     fn input(&mut self, from: &[FromItem], input: &Input, may_stop: bool) -> Planned<Stream> {

@@ -6,11 +6,11 @@
 
 use std::sync::Arc;
 
-use cairn_sql_types::compare::HashKey;
 use cairn_sql_types::kernel::{Aggregate as Kernel, AggregateState};
 use cairn_sql_types::{Datum, TypeId, guard};
-use rustc_hash::{FxHashMap, FxHashSet};
+use rustc_hash::FxHashSet;
 
+use super::key_table::KeyTable;
 use super::register::{RegisterId, bytes_of};
 use super::sets::{KeyColumns, RowKey, row_key};
 use super::sort::{SortColumn, Sorter, compare_rows};
@@ -74,24 +74,21 @@ enum Phase {
 
 #[derive(Default)]
 struct Groups {
-    positions: FxHashMap<RowKey, usize>,
-    groups: Vec<Group>,
-    /// The buffer for the key of a lookup.
-    key: Vec<HashKey>,
+    count: usize,
+    /// The key values of each group's first row. A set without keys does not use it.
+    keys: KeyTable,
+    /// The calls of all groups, one group after the other.
+    calls: Vec<Call>,
     /// The group of the last row, and whether the row before had it too.
     last: usize,
     is_repeating: bool,
 }
 
-struct Group {
-    /// The key values of the group's first row.
-    keys: Vec<Datum>,
-    calls: Vec<Call>,
-}
-
 /// The state of one call in one group.
 struct Call {
     state: Box<dyn AggregateState>,
+    /// The size of the state after the last row, unless the call has a buffer.
+    bytes: usize,
     buffer: Option<Box<CallBuffer>>,
 }
 
@@ -126,14 +123,13 @@ impl Aggregate {
             }
         }
         let mut bytes = 0;
-        for (set, own) in plan.sets.iter().zip(&mut self.sets) {
-            let position = if set.keys.is_empty() { 0 } else { own.position(&set.keys, row) };
-            let groups = &mut own.groups;
-            if position == groups.len() {
-                groups.push(Group::new(plan, set, row));
+        for (set, groups) in plan.sets.iter().zip(&mut self.sets) {
+            let position = if set.keys.is_empty() { 0 } else { groups.position(&set.keys, row) };
+            if position == groups.count {
+                groups.push(plan);
                 bytes += 2 * bytes_of(&row[..plan.keys]) + 64 * plan.calls.len();
             }
-            for (call, plan) in groups[position].calls.iter_mut().zip(&plan.calls) {
+            for (call, plan) in groups.calls[position * plan.calls.len()..].iter_mut().zip(&plan.calls) {
                 bytes += call.add(plan, row, cx)?;
             }
         }
@@ -145,18 +141,18 @@ impl Aggregate {
 
     /// Adds the group that an empty grouping set has even without input rows.
     fn add_empty_groups(&mut self) {
-        for (set, Groups { groups, .. }) in self.plan.sets.iter().zip(&mut self.sets) {
-            if set.keys.is_empty() && groups.is_empty() {
-                groups.push(Group::new(&self.plan, set, &[]));
+        for (set, groups) in self.plan.sets.iter().zip(&mut self.sets) {
+            if set.keys.is_empty() && groups.count == 0 {
+                groups.push(&self.plan);
             }
         }
     }
 
     fn clear(&mut self) {
         for set in &mut self.sets {
-            set.positions.clear();
-            set.groups.clear();
-            set.is_repeating = false;
+            set.keys.clear();
+            set.calls.clear();
+            (set.count, set.is_repeating) = (0, false);
         }
         (self.phase, self.run) = (Phase::Reading, None);
         self.memory.release();
@@ -176,13 +172,13 @@ impl Operator for Aggregate {
                 }
                 continue;
             };
-            match self.sets.get_mut(set).map(|groups| groups.groups.get_mut(group)) {
-                Some(Some(current)) => {
-                    current.finish(&self.plan, set, cx)?;
+            match self.sets.get_mut(set) {
+                Some(groups) if group < groups.count => {
+                    groups.finish(group, &self.plan, &self.plan.sets[set], cx)?;
                     self.phase = Phase::Returning { set, group: group + 1, has_more };
                     return Ok(true);
                 }
-                Some(None) => self.phase = Phase::Returning { set: set + 1, group: 0, has_more },
+                Some(_) => self.phase = Phase::Returning { set: set + 1, group: 0, has_more },
                 None if has_more => {
                     self.clear();
                     self.add(cx)?;
@@ -199,52 +195,49 @@ impl Operator for Aggregate {
 }
 
 impl Groups {
-    /// Returns the position of a row's group. If it is new, the caller must append the group.
+    /// Returns the position of a row's group. If it is new, the caller must [push](Self::push) the group.
     #[inline]
     fn position(&mut self, columns: &[(usize, TypeId)], row: &[Datum]) -> usize {
         // The rows of a group often follow each other, such as the matches of one outer row of a join.
-        if self.is_repeating {
-            let keys = &self.groups[self.last].keys;
-            if columns.iter().all(|(column, ty)| row[*column].same(*ty, &keys[*column])) {
-                return self.last;
-            }
+        if !(self.is_repeating && self.keys.matches(self.last, columns, row)) {
+            let position = self.keys.find_or_insert(columns, row);
+            self.is_repeating = std::mem::replace(&mut self.last, position) == position;
         }
-        for (column, ty) in columns {
-            self.key.push(HashKey { ty: *ty, datum: row[*column].clone() });
-        }
-        let position = self.positions.get(&self.key[..]).copied().unwrap_or_else(|| {
-            self.positions.insert(self.key.drain(..).collect(), self.groups.len());
-            self.groups.len()
-        });
-        self.key.clear();
-        self.is_repeating = std::mem::replace(&mut self.last, position) == position;
-        position
+        self.last
     }
-}
 
-impl Group {
-    fn new(plan: &AggregatePlan, set: &GroupingSet, row: &[Datum]) -> Self {
-        let mut keys = vec![Datum::Null; plan.keys];
-        set.keys.iter().for_each(|(key, _)| keys[*key] = row[*key].clone());
+    fn push(&mut self, plan: &AggregatePlan) {
         let call = |plan: &CallPlan| {
             let is_buffered = plan.distinct.is_some() || !plan.order.is_empty();
-            Call { state: (plan.kernel.state)(&plan.types), buffer: is_buffered.then(Box::default) }
+            let state = (plan.kernel.state)(&plan.types);
+            Call { bytes: state.bytes(), state, buffer: is_buffered.then(Box::default) }
         };
-        Self { keys, calls: plan.calls.iter().map(call).collect() }
+        self.calls.extend(plan.calls.iter().map(call));
+        self.count += 1;
     }
 
-    /// Computes the group's row into the output register.
-    fn finish(&mut self, plan: &AggregatePlan, set: usize, cx: &mut Context<'_, '_>) -> Result<(), Stop> {
-        for (call, plan) in self.calls.iter_mut().zip(&plan.calls) {
+    /// Computes a group's row into the output register.
+    fn finish(
+        &mut self,
+        group: usize,
+        plan: &AggregatePlan,
+        set: &GroupingSet,
+        cx: &mut Context<'_, '_>,
+    ) -> Result<(), Stop> {
+        let calls = &mut self.calls[group * plan.calls.len()..][..plan.calls.len()];
+        for (call, plan) in calls.iter_mut().zip(&plan.calls) {
             call.consume_buffer(plan, cx)?;
         }
         cx.work.count(1)?;
         let (context, output) = (cx.exec.eval, cx.state.registers[plan.output].values_mut());
-        output.append(&mut self.keys);
-        for call in self.calls.drain(..) {
+        output.resize(plan.keys, Datum::Null);
+        for ((column, _), value) in set.keys.iter().zip(self.keys.key(group, set.keys.len())) {
+            output[*column] = value.clone();
+        }
+        for call in calls {
             output.push(guard::run_repeatable(context.host, || call.state.finish(context)).map_err(Stop::Error)?);
         }
-        output.extend_from_slice(&plan.sets[set].ids);
+        output.extend_from_slice(&set.ids);
         Ok(())
     }
 }
@@ -261,9 +254,9 @@ impl Call {
             return Ok(0);
         }
         let Some(buffer) = &mut self.buffer else {
-            let before = self.state.bytes();
             guard::catch(|| self.state.update(cx.exec.eval, args)).map_err(Stop::Error)?;
-            return Ok(self.state.bytes().saturating_sub(before));
+            let before = std::mem::replace(&mut self.bytes, self.state.bytes());
+            return Ok(self.bytes.saturating_sub(before));
         };
         if plan.distinct.as_ref().is_some_and(|columns| !buffer.seen.insert(row_key(columns, args))) {
             return Ok(0);

@@ -91,8 +91,12 @@ impl Evaluator {
         cx: &mut Context<'_, '_>,
     ) -> Result<&mut Vec<Datum>, Stop> {
         for at in range.start + self.values.len()..range.end {
-            let value = self.value(at, cx)?;
-            self.values.push(value);
+            if let Code::Column { source, column } | Code::TextColumn { source, column } = self.expressions[at].code {
+                cx.state.registers[usize::from(source)].push_column(usize::from(column), &mut self.values)?;
+            } else {
+                let value = self.value(at, cx)?;
+                self.values.push(value);
+            }
         }
         Ok(&mut self.values)
     }
@@ -117,12 +121,9 @@ impl Evaluator {
     #[inline]
     fn value(&mut self, at: usize, cx: &mut Context<'_, '_>) -> Result<Datum, Stop> {
         let expression = &self.expressions[at];
-        match expression.code {
-            Code::Column { source, column } | Code::TextColumn { source, column } => {
-                Ok(cx.state.registers[usize::from(source)].source().column(usize::from(column))?)
-            }
-            _ if expression.has_requests => self.value_with_requests(at, cx),
-            _ => Ok(expression.code.eval(&cx.frame())?),
+        match expression.has_requests {
+            true => self.value_with_requests(at, cx),
+            false => Ok(expression.code.eval(&cx.frame())?),
         }
     }
 

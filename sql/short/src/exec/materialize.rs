@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
-use cairn_sql_types::compare::HashKey;
-use cairn_sql_types::{Datum, TypeId};
-use rustc_hash::FxHashMap;
+use cairn_sql_types::Datum;
 
 use super::evaluator::{Evaluator, Expressions};
-use super::register::{RegisterId, SavedRow, version_of};
-use super::sets::RowKey;
+use super::key_table::KeyTable;
+use super::register::{RegisterId, SavedRow, bytes_of, version_of};
+use super::scan::ScanTarget;
+use super::sets::KeyColumns;
 use super::{Context, Memory, Node, Operator};
 use crate::api::Stop;
 
@@ -23,8 +23,10 @@ pub(crate) struct MaterializePlan {
     /// The keys of an input row, and the outer values that they must equal.
     pub(crate) keys: Expressions,
     pub(crate) probe: Expressions,
-    /// The type by which each key is hashed.
-    pub(crate) kinds: Box<[TypeId]>,
+    /// The position of each key among those expressions, and the type by which it is hashed.
+    pub(crate) kinds: KeyColumns,
+    /// The table, if a row is one row of a table.
+    pub(crate) table: Option<Arc<ScanTarget>>,
 }
 
 /// Buffers its input.
@@ -33,10 +35,16 @@ pub(crate) struct Materialize {
     input: Box<dyn Operator>,
     keys: Evaluator,
     probe: Evaluator,
-    /// The rows, each with the position of the next one that has the same keys.
-    rows: Vec<(SavedRow, usize)>,
-    /// The first and last row of each key.
-    chains: FxHashMap<RowKey, (usize, usize)>,
+    rows: Vec<SavedRow>,
+    /// One for each row. They are apart from the rows, which a decoded row does not touch.
+    links: Vec<Link>,
+    distinct: KeyTable,
+    /// The first and last row of each distinct key.
+    chains: Vec<(usize, usize)>,
+    /// The columns that are decoded for a row that is returned repeatedly, if any, and the values of all such rows.
+    decoded_columns: Option<Box<[usize]>>,
+    decoded: Vec<Datum>,
+    decoded_bytes: usize,
     /// Whether the input's current row remains to be buffered.
     has_row: bool,
     is_complete: bool,
@@ -49,8 +57,41 @@ pub(crate) struct Materialize {
     memory: Memory,
 }
 
+struct Link {
+    /// The position of the next row that has the same keys.
+    next: usize,
+    usage: Usage,
+}
+
+#[derive(Clone, Copy)]
+enum Usage {
+    Unreturned,
+    Returned,
+    /// The row's values start at this position of [`Materialize::decoded`].
+    Decoded(usize),
+}
+
 /// The position that ends a chain.
 const END: usize = usize::MAX;
+
+/// With more columns, copying their values may cost more than copying the row, of which a filter may decode little.
+const DECODED_COLUMNS_MAX: usize = 8;
+
+/// The decoded values are only a cache, so they have this limit instead of counting towards the statement's memory.
+const DECODED_BYTES_MAX: usize = 1 << 20;
+
+impl MaterializePlan {
+    /// Returns the columns that the plan reads of the table, if they are few and it needs nothing else of its rows.
+    fn few_columns(&self) -> Option<Box<[usize]>> {
+        let table = self.table.as_ref()?;
+        let mut columns = table.usage().read.clone()?;
+        columns.sort_unstable();
+        columns.dedup();
+        // The row id and the columns of a partition have numbers beyond the layout.
+        let are_stored = columns.iter().all(|column| *column < table.shape.layout.len());
+        (are_stored && columns.len() <= DECODED_COLUMNS_MAX).then(|| columns.into())
+    }
+}
 
 impl Materialize {
     pub(crate) fn plan(plan: MaterializePlan) -> Node {
@@ -65,7 +106,12 @@ impl Materialize {
             keys: Evaluator::new(&plan.keys),
             probe: Evaluator::new(&plan.probe),
             rows: Vec::new(),
-            chains: FxHashMap::default(),
+            links: Vec::new(),
+            distinct: KeyTable::default(),
+            chains: Vec::new(),
+            decoded_columns: plan.few_columns(),
+            decoded: Vec::new(),
+            decoded_bytes: 0,
             has_row: false,
             is_complete: false,
             version: 0,
@@ -81,27 +127,64 @@ impl Materialize {
     }
 
     /// Buffers the whole input and returns the number of rows.
+    #[inline]
     pub(super) fn fill(&mut self, cx: &mut Context<'_, '_>) -> Result<usize, Stop> {
         self.validate(cx);
-        while self.pull(cx)? {}
+        while !self.is_complete && self.pull(cx)? {}
         Ok(self.rows.len())
     }
 
     /// Puts the row at this position into the registers.
     pub(super) fn restore(&self, position: usize, cx: &mut Context<'_, '_>) {
-        self.rows[position].0.restore(&mut cx.state.registers, &self.plan.registers);
+        self.rows[position].restore(&mut cx.state.registers, &self.plan.registers);
+    }
+
+    /// Like [`Self::restore`], but decodes a table row when it is returned for the second time, and reuses those values.
+    #[inline]
+    fn restore_match(&mut self, position: usize, cx: &mut Context<'_, '_>) -> Result<(), Stop> {
+        let (Some(table), Some(columns)) = (&self.plan.table, &self.decoded_columns) else {
+            self.restore(position, cx);
+            return Ok(());
+        };
+        let usage = self.links[position].usage;
+        if let Usage::Decoded(start) = usage {
+            cx.register(table.output).set_read_columns(table.shape.layout.len(), columns, &self.decoded[start..]);
+            return Ok(());
+        }
+        self.restore(position, cx);
+        if matches!(usage, Usage::Unreturned) {
+            self.links[position].usage = Usage::Returned;
+            return Ok(());
+        }
+        if self.decoded_bytes < DECODED_BYTES_MAX {
+            let start = self.decoded.len();
+            for column in columns {
+                cx.state.registers[table.output].push_column(*column, &mut self.decoded)?;
+            }
+            self.decoded_bytes += bytes_of(&self.decoded[start..]);
+            self.links[position].usage = Usage::Decoded(start);
+        }
+        Ok(())
     }
 
     /// Discards the buffer if the outer values have changed.
+    #[inline]
     fn validate(&mut self, cx: &Context<'_, '_>) {
         let version = version_of(&cx.state.registers, &self.plan.depends);
         if std::mem::replace(&mut self.version, version) != version {
-            self.input.rewind();
-            self.rows.clear();
-            self.chains.clear();
-            self.memory.release();
-            self.is_complete = false;
+            self.discard();
         }
+    }
+
+    fn discard(&mut self) {
+        self.input.rewind();
+        self.rows.clear();
+        self.links.clear();
+        self.distinct.clear();
+        self.chains.clear();
+        self.decoded.clear();
+        self.memory.release();
+        (self.decoded_bytes, self.is_complete) = (0, false);
     }
 
     /// Buffers one more row. Returns `false` at the end of the input.
@@ -112,18 +195,22 @@ impl Materialize {
         }
         self.has_row = true;
         let position = self.rows.len();
-        if !self.plan.kinds.is_empty()
-            && let Some(key) = hash_key(self.keys.values(cx)?, &self.plan.kinds)
-        {
-            let (_, last) = self.chains.entry(key).or_insert((position, position));
-            if *last != position {
-                self.rows[std::mem::replace(last, position)].1 = position;
+        if !self.plan.kinds.is_empty() {
+            let key = self.keys.values(cx)?;
+            // NULL equals nothing. No key in the table has one, so a lookup needs no such test.
+            if !key.iter().any(Datum::is_null) {
+                match self.chains.get_mut(self.distinct.find_or_insert(&self.plan.kinds, key)) {
+                    Some((_, last)) => self.links[std::mem::replace(last, position)].next = position,
+                    None => self.chains.push((position, position)),
+                }
             }
+            key.clear();
         }
         self.has_row = false;
         let row = SavedRow::of(&cx.state.registers, &self.plan.registers);
         self.memory.charge(cx, row.bytes() + 64 * self.plan.kinds.len())?;
-        self.rows.push((row, END));
+        self.rows.push(row);
+        self.links.push(Link { next: END, usage: Usage::Unreturned });
         Ok(true)
     }
 
@@ -136,26 +223,10 @@ impl Materialize {
         if self.fill(cx)? == 0 {
             return Ok(END);
         }
-        let key = hash_key(self.probe.values(cx)?, &self.plan.kinds);
-        Ok(key.and_then(|key| self.chains.get(&key)).map_or(END, |(first, _)| *first))
-    }
-}
-
-/// Drains the values into a key. Returns `None` if one is NULL, which equals nothing.
-#[inline]
-fn hash_key(values: &mut Vec<Datum>, kinds: &[TypeId]) -> Option<RowKey> {
-    let key = |(value, ty): (Datum, &TypeId)| {
-        let datum = match value {
-            Datum::Null => return None,
-            Datum::Int2(value) => Datum::Int8(value.into()),
-            Datum::Int4(value) => Datum::Int8(value.into()),
-            value => value,
-        };
-        Some(HashKey { ty: *ty, datum })
-    };
-    match kinds {
-        [only] => key((values.pop()?, only)).map(|key| RowKey::from_buf([key])),
-        _ => values.drain(..).zip(kinds).map(key).collect(),
+        let key = self.probe.values(cx)?;
+        let number = self.distinct.find(&self.plan.kinds, key);
+        key.clear();
+        Ok(number.map_or(END, |number| self.chains[number].0))
     }
 }
 
@@ -168,13 +239,13 @@ impl Operator for Materialize {
         self.next = Some(position);
         if position < self.rows.len() {
             cx.work.count(1)?;
-            self.restore(position, cx);
+            self.restore_match(position, cx)?;
         // Without keys, rows are buffered on demand. Returning the last of them has restored the input's registers.
         } else if position == END || !self.pull(cx)? {
             return Ok(false);
         }
         self.current = position;
-        self.next = Some(if self.plan.kinds.is_empty() { position + 1 } else { self.rows[position].1 });
+        self.next = Some(if self.plan.kinds.is_empty() { position + 1 } else { self.links[position].next });
         Ok(true)
     }
 

@@ -17,6 +17,7 @@ pub(crate) mod fallback;
 pub(crate) mod function;
 pub(crate) mod instrument;
 pub(crate) mod join;
+mod key_table;
 pub(crate) mod lock;
 pub(crate) mod materialize;
 pub(crate) mod merge;

@@ -89,7 +89,30 @@ impl Register {
         let values = self.values_mut();
         match from.source() {
             Source::Row { layout, row, .. } => Ok(layout.decode_columns(row, columns, values)?),
-            source => columns.iter().try_for_each(|column| source.column(*column).map(|value| values.push(value))),
+            _ => columns.iter().try_for_each(|column| from.push_column(*column, values)),
+        }
+    }
+
+    /// Appends the value of a column.
+    #[inline(always)]
+    pub(crate) fn push_column(&self, column: usize, out: &mut Vec<Datum>) -> Result<(), SqlError> {
+        match (self.content, &self.layout) {
+            (Content::Stored, Some(layout)) => layout.decode_columns(&self.entry[self.key_length..], &[column], out)?,
+            (Content::Values, _) => out.push(self.values[column].clone()),
+            _ => out.push(Datum::Null),
+        }
+        Ok(())
+    }
+
+    /// Stores the values of the only columns that the plan reads of a table with `width` columns.
+    #[inline]
+    pub(crate) fn set_read_columns(&mut self, width: usize, columns: &[usize], values: &[Datum]) {
+        self.change(Content::Values);
+        if self.values.len() < width {
+            self.values.resize(width, Datum::Null);
+        }
+        for (column, value) in columns.iter().zip(values) {
+            self.values[*column] = value.clone();
         }
     }
 
@@ -148,6 +171,7 @@ impl RowSource for Register {
 }
 
 /// Returns a number that increases whenever one of these registers changes.
+#[inline]
 pub(crate) fn version_of(registers: &[Register], ids: &[RegisterId]) -> u64 {
     ids.iter().map(|id| registers[*id].version).sum()
 }

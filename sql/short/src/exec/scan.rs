@@ -47,7 +47,7 @@ pub(crate) struct ScanTarget {
 
 impl ScanTarget {
     #[inline]
-    fn usage(&self) -> &RowUsage {
+    pub(super) fn usage(&self) -> &RowUsage {
         self.usage.get_or_init(RowUsage::default)
     }
 
