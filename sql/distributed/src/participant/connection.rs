@@ -472,6 +472,7 @@ impl RemoteSession {
 
     /// Waits until this idle session ends or its replica set has another leader, and returns the 40001 error. If the
     /// caller stops waiting earlier, the session stays usable.
+    #[cfg_attr(target_family = "wasm", expect(dead_code, reason = "only distributed workers use it"))]
     pub(crate) async fn until_lost(&mut self, core: &Core) -> SqlError {
         let failure = if self.is_local() {
             while self.is_open() {
