@@ -261,12 +261,11 @@ fn a_replica_set_accepts_tables_after_its_last_published_one_is_dropped() {
     let mut tiers = Tiers::start(&[]);
     let mut client = tiers.coordinator.connect();
     client.ok("create table gone (id int primary key) in tier cold; create publication p for table gone");
-    client.ok("select pg_create_logical_replication_slot('s', 'pgoutput')");
-    client.ok("insert into gone values (1)");
     client.ok("drop table gone");
-    // The slot has yet to collect from that replica set, over a new connection.
-    tiers.coordinator.restart().expect("the coordinator starts");
-    tiers.coordinator.connect().ok("create table next (id int primary key) in tier cold");
+    // While DDL is open, the replica set remains a source of changes. It forgets its last decision meanwhile.
+    client.ok("begin; create schema s; select pg_sleep(6)");
+    tiers.remote[0].instances[0].restart().expect("the replica set starts");
+    client.ok("create table next (id int primary key) in tier cold; commit");
 }
 
 #[test]
