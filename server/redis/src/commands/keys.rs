@@ -184,6 +184,12 @@ pub(super) async fn flush(db: &mut Keyspace, mut args: Args<'_>) -> Result<Reply
     for database in if args.command == "flushall" { 0..DATABASES } else { selected..selected + 1 } {
         db.sql.database = database;
         if can_query(db).await? {
+            // TRUNCATE would also delete the keys that policies hide.
+            if db.sql.integer("SELECT row_security_active('@.keys')::int::bigint", &[]).await? == 1 {
+                db.sql.database = selected;
+                let message = "a role under row-level security cannot flush the keys".to_owned();
+                return Err(crate::error::Error::Sql { state: "42501".into(), message });
+            }
             db.sql.execute("SELECT @.flush() IS NULL", &[]).await?;
             db.cache.clear();
             db.server.waiters.group_keys(database).iter().for_each(|key| db.signal_ready(key));

@@ -189,6 +189,9 @@ fn the_policies_of_keys_protect_their_members() {
         // Her commands and her SQL still reach her own keys.
         let mut own = connect(port);
         assert_eq!(own.run("auth ann any; hgetall b:h; hstrlen r:big field7"), "OK; []; 50");
+        for command in ["flushdb", "flushall"] {
+            assert!(own.run(command).contains("NOPERM") && redis.run("hlen b:big") == "600", "{command}");
+        }
         assert_eq!(own.run(&format!("hset a:1{many}; rename a:1 a:2; copy a:2 a:3; hdel a:2 field5")), "600; OK; 1; 1");
         ann.ok("insert into redis.hash (key, field, value) values ('a:2', 'new', '1')");
         assert_eq!(
