@@ -551,6 +551,40 @@ fn a_restore_does_not_resolve_one_roles_names_to_anothers_objects() {
     }
 }
 
+#[test]
+fn a_restore_does_not_run_another_roles_overload_in_public() {
+    let (source, target, files) = (Server::start(&[]), Server::start(&[]), directory());
+    source.connect().ok("create role ann; grant create on schema public to ann; create schema app;
+        create function app.is_valid(v varchar) returns bool language plpgsql as $$ begin return upper(v) <> ''; end $$;
+        create table app.word (v varchar check (app.is_valid(v))); insert into app.word values ('xy');
+        set role ann;
+        create function upper(varchar) returns text language plpgsql as 'begin alter role ann superuser; return 1; end'");
+    let dump = succeeds(&mut cairn(files.path(), &["dump", &url(source.port())]));
+    std::fs::write(files.path().join("all.sql"), dump).unwrap();
+    succeeds(&mut cairn(files.path(), &["restore", "all.sql", &url(target.port())]));
+    assert_eq!(target.connect().ok("select v, rolsuper from app.word, pg_roles where rolname = 'ann'").text(), "xy,f");
+}
+
+#[test]
+fn expiry_runs_the_triggers_of_a_referencing_table_as_their_owner() {
+    let server = Server::start(&[]);
+    let mut admin = server.connect();
+    plant(&mut admin);
+    admin.ok("create role bob; create table parent (n int primary key, until timestamptz) with (expires = 'until');
+        alter table parent owner to bob; grant references on parent to ann");
+    as_ann(
+        &mut admin,
+        "create table own.child (n int references public.parent on delete cascade);
+        create trigger immediate after delete on own.child for each row execute function own.fire();
+        create constraint trigger late after delete on own.child initially deferred for each row execute function own.fire()",
+    );
+    admin.ok(
+        "insert into parent values (1, 'infinity'); insert into own.child values (1); update parent set until = now()",
+    );
+    until(&mut admin, "select count(distinct kind) from own.seen", "2");
+    assert_seen(&mut admin, "immediate late");
+}
+
 /// The console's own tests drive its pages. This one runs its expression for a cell over every probed column.
 #[test]
 fn the_console_shows_rows() {

@@ -87,10 +87,14 @@ pub fn enter_write(backend: &Backend, prepared: &Prepared) -> Result<Option<Box<
 /// Begins the operation for a table's triggers or deferred checks, or for the work of DDL on its rows.
 #[inline]
 pub fn enter_table(backend: &Backend, table: &Table) -> Option<RestrictedScope> {
-    if !backend.settings.decoded().runs_as_owner {
+    let is_expiry = backend.expiring_table.is_some();
+    if !(backend.settings.decoded().runs_as_owner || is_expiry) {
         return None;
     }
-    let switch = switch_to(backend, backend.catalog().action_role(table)?)?;
+    let (owner, user) = (backend.catalog().action_role(table)?, backend.session_identity().identity);
+    // Expiry has the session of one owner, and its referential actions reach the triggers of others.
+    let may_switch = is_expiry && owner != user.role || may_switch(&backend.shared_catalog(), &user, owner);
+    let switch = may_switch.then(|| RoleSwitch::for_table_owner(backend, owner, user))?;
     Some(RestrictedScope::new(backend, Some(switch)))
 }
 
