@@ -34,12 +34,8 @@ const EXIT_DEGRADED: libc::c_int = 3;
 /// Exit code of `cairn status --check` when some data is not served.
 const EXIT_UNAVAILABLE: libc::c_int = 4;
 
-/// The benchmarks refuse a server whose version has this suffix.
-const VERSION: &str = if cfg!(debug_assertions) {
-    concat!(env!("CARGO_PKG_VERSION"), " (unoptimized)")
-} else {
-    env!("CARGO_PKG_VERSION")
-};
+/// The suffix is the commit, or "(unoptimized)", for which the benchmarks refuse the server.
+const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), env!("VERSION_SUFFIX"));
 
 /// A PostgreSQL-compatible, in-memory-first SQL database.
 #[derive(Parser)]
