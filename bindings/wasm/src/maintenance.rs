@@ -12,7 +12,7 @@ use cairn_sql_session::{
     Core, CumulativeStatistics, LocalFuture, PeerConnection, ReplicaSetOverview, RowExpiry, Services,
 };
 use cairn_storage::{Checkpoint, CommitDelay, Log, Registered};
-use cairn_txn::{Encoded, ReadTask, Shard};
+use cairn_txn::{Encoded, History, ReadTask, Shard};
 use tokio::sync::Notify;
 use tokio::task::{spawn_local, yield_now};
 
@@ -105,6 +105,8 @@ impl Maintenance {
 
     fn write_checkpoint(&self) -> Result<(), String> {
         self.flush();
+        // The checkpoint contains the history, which fast writers take far beyond its limit between two ticks.
+        self.core().with_shard(|shard| History::advance(shard));
         let checkpoint = self.core().with_shard(|shard| Checkpoint::begin(&self.log, shard, &self.engines));
         // The checkpoint has started a new segment.
         self.flush();
