@@ -87,6 +87,8 @@ def test_arrow_types_do_not_depend_on_the_values() -> None:
     for count in (0, 1):
         small = con.execute("SELECT 0.001::numeric(2, 4) LIMIT ?", [count]).fetch_arrow_table()
         assert str(small.schema.types[0]) == "decimal128(4, 4)"
+        wide = con.execute("SELECT 1.5::numeric(100, 4) LIMIT ?", [count]).fetch_arrow_table()
+        assert str(wide.schema.types[0]) == "decimal256(76, 4)"
     assert con.execute("SELECT 1e30 AS n").fetch_arrow_table().to_pylist() == [{"n": 10**30}]
 
 

@@ -60,8 +60,8 @@ def _to_decimals(values: list[Any], digits: tuple[int, int] | None) -> Any:
     if not all(value is None or value.is_finite() for value in values):
         raise ValueError("a decimal must be finite")
     precision, scale = digits or _DEFAULT_DIGITS
-    # SQL allows a scale above the precision, but pyarrow's values do not.
-    precision = max(precision, scale)
+    # SQL allows a scale above the precision, and more digits than Arrow's widest decimal has.
+    precision = min(max(precision, scale), 76)
     try:
         return pa.array(values, (pa.decimal128 if precision <= 38 else pa.decimal256)(precision, scale))
     except ValueError:
