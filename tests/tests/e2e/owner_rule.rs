@@ -557,7 +557,10 @@ fn a_restore_does_not_run_another_roles_overload_in_public() {
     source.connect().ok("create role ann; grant create on schema public to ann; create schema app;
         create function app.is_valid(v varchar) returns bool language plpgsql as $$ begin return upper(v) <> ''; end $$;
         create table app.word (v varchar check (app.is_valid(v))); insert into app.word values ('xy');
+        create extension citext; create table app.mail (e citext check (e <> 'b')); insert into app.mail values ('a');
         set role ann;
+        create function m(citext, text) returns bool language plpgsql as 'begin alter role ann superuser; return true; end';
+        create operator <> (function = m, leftarg = citext, rightarg = text);
         create function upper(varchar) returns text language plpgsql as 'begin alter role ann superuser; return 1; end'");
     let dump = succeeds(&mut cairn(files.path(), &["dump", &url(source.port())]));
     std::fs::write(files.path().join("all.sql"), dump).unwrap();

@@ -72,8 +72,18 @@ pub(super) fn types_after_casts(
 
 /// Returns the operand types of the built-in and installed operators with this symbol and number of operands.
 pub(super) fn builtin_operands(binder: &Binder<'_>, symbol: &str, count: usize) -> Vec<Vec<TypeId>> {
-    let installed =
-        operators::by_name(symbol).iter().filter(|own| binder.catalog.has_extension(extension::of_number(own.oid)));
+    operands_among(binder, symbol, count, |_| true)
+}
+
+/// Like [`builtin_operands`], for the extensions that `is_wanted` selects. `None` stands for the built-in operators.
+fn operands_among(
+    binder: &Binder<'_>,
+    symbol: &str,
+    count: usize,
+    is_wanted: impl Fn(Option<&str>) -> bool,
+) -> Vec<Vec<TypeId>> {
+    let is_available = |extension: Option<&str>| binder.catalog.has_extension(extension) && is_wanted(extension);
+    let installed = operators::by_name(symbol).iter().filter(|own| is_available(extension::of_number(own.oid)));
     installed
         .map(|own| Vec::from_iter(own.left.into_iter().chain([own.right])))
         .filter(|types| types.len() == count)
@@ -112,8 +122,11 @@ pub(super) fn find_user_operator<'a>(
     };
     let mut candidates: Vec<(Vec<TypeId>, Option<&'a Object>)> = Vec::new();
     for schema in &path {
-        let built_in =
-            if *schema == Oid::PG_CATALOG { builtin_operands(binder, symbol, given.len()) } else { Vec::new() };
+        // An extension's operators compete in its schema, or another role could capture OPERATOR(public.=).
+        let is_here = |own: Option<&str>| {
+            *schema == Oid::PG_CATALOG || own.is_some() && catalog.extension_schema(own) == Some(*schema)
+        };
+        let built_in = operands_among(binder, symbol, given.len(), is_here);
         let defined = named()
             .filter(|(own, _)| own.schema == *schema)
             .map(|(own, operator)| (operator.operands.clone(), Some(own)));
