@@ -62,9 +62,10 @@ impl Forwarders {
         client
     }
 
-    /// Registers a coordinator's connection, which ends when its link breaks. The coordinator's own heartbeats do not
-    /// show that, because they continue through a relay.
-    pub(crate) fn register_on(&self, hop: Hop) -> Rc<ForwardedClient> {
+    /// Ends a connection when the link over which it arrives breaks. Heartbeats do not show that, because they
+    /// continue through a relay.
+    pub(crate) fn watch_link(&self, hop: Option<Hop>, client: &Rc<ForwardedClient>) {
+        let Some(hop) = hop else { return };
         let (name, mut by_instance) = (hop.to_string(), self.0.borrow_mut());
         if !by_instance.contains_key(&name) {
             let (all, name) = (self.clone(), name.clone());
@@ -75,9 +76,7 @@ impl Forwarders {
                 }
             });
         }
-        let client = Rc::new(ForwardedClient::default());
-        by_instance.entry(name).or_default().push(Rc::downgrade(&client));
-        client
+        by_instance.entry(name).or_default().push(Rc::downgrade(client));
     }
 
     /// Forgets an instance's closed connections, and ends the others if it is lost. Returns whether any remain.

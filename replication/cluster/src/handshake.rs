@@ -62,9 +62,9 @@ pub(crate) struct Hello {
     pub(crate) client: Option<ClientAddress>,
     #[serde(flatten)]
     pub(crate) release: Release,
-    /// Whether another instance relays the connection.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) is_relayed: bool,
+    /// The address of the instance that relays the connection.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    relay: Option<String>,
     /// The part of the receiver's address after the slash, if it runs inside the listening instance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) hosted: Option<String>,
@@ -81,6 +81,11 @@ pub(crate) struct Hello {
 }
 
 impl Hello {
+    /// Returns the link over which the connection arrives, if it comes from a known instance.
+    pub(crate) fn last_hop(&self) -> Option<Hop> {
+        Hop::to_peer(self.relay.as_ref().unwrap_or(&self.address))
+    }
+
     /// Returns whether the sender is a member, or wants to become one.
     pub(crate) fn is_from_instance(&self) -> bool {
         self.from != 0 || matches!(self.request, Request::Join(_))
@@ -362,7 +367,7 @@ pub(crate) fn dial<'a>(
             ))
         };
         let (host, hosted) = split_address(address);
-        let (tcp, is_relayed) = links::connect(host, credentials).await.map_err(lost)?;
+        let (tcp, relay) = links::connect(host, credentials).await.map_err(lost)?;
         links::tune(&tcp).map_err(lost)?;
         let mut stream = match &credentials.tls {
             None => TcpTransport::Open(tcp),
@@ -402,7 +407,7 @@ pub(crate) fn dial<'a>(
             .then(|| credentials.access.clone()),
             client: credentials.client,
             release: Release::CURRENT,
-            is_relayed,
+            relay,
             arbiter_of: arbiter_of.map(str::to_owned),
             service: credentials.service.clone(),
             request,

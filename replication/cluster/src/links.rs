@@ -158,12 +158,12 @@ pub(crate) fn probe(address: &str) {
     }
 }
 
-/// Connects to an instance, and returns whether another instance relays the connection.
-pub(crate) async fn connect(address: &str, credentials: &Credentials) -> io::Result<(TcpStream, bool)> {
+/// Connects to an instance, and returns the address of the instance that relays the connection, if any.
+pub(crate) async fn connect(address: &str, credentials: &Credentials) -> io::Result<(TcpStream, Option<String>)> {
     let relays = if matches!(credentials.service, Some(Service::Relay(_))) { Vec::new() } else { relays_to(address) };
     let mut direct = std::pin::pin!(connect_directly(address, CONNECT_ROUNDS));
     if relays.is_empty() {
-        return Ok((direct.await?, false));
+        return Ok((direct.await?, None));
     }
     let head_start = if with_link(address, |link| link.relay.is_some()) { 0 } else { DIRECT_ROUNDS };
     let (mut untried, mut attempts) = (relays.into_iter(), JoinSet::new());
@@ -182,11 +182,11 @@ pub(crate) async fn connect(address: &str, credentials: &Credentials) -> io::Res
             biased;
             connected = &mut direct, if failure.is_none() => match connected {
                 Err(error) if is_link_failure(&error) => failure = Some(error),
-                connected => return Ok((connected?, false)),
+                connected => return Ok((connected?, None)),
             },
             Some(Ok(Some((relay, tcp)))) = attempts.join_next() => {
-                with_link(address, |link| link.relay = Some(relay));
-                return Ok((tcp, true));
+                with_link(address, |link| link.relay = Some(relay.clone()));
+                return Ok((tcp, Some(relay)));
             }
             () = sleep(ROUND) => {}
         }
@@ -232,7 +232,7 @@ pub(crate) async fn relay(target: &str, mut incoming: Incoming) {
         return incoming.answer(Answer::Refused(format!("cannot relay a connection to {target}"))).await;
     };
     incoming.answer(Answer::Welcome).await;
-    let (ahead, behind) = (Hop::to(target), Hop::to_peer(&incoming.hello.address));
+    let (ahead, behind) = (Hop::to(target), incoming.hello.last_hop());
     let origin_lost = async {
         match behind {
             Some(hop) => hop.until_broken().await,

@@ -20,7 +20,7 @@ use crate::error::{BoxError, Refusal};
 use crate::frames::{self, Kind};
 use crate::handshake::{Answer, Hello, Incoming, InstanceInfo, Request, Service};
 use crate::hosted_arbiter::{HostedArbiters, is_hosted};
-use crate::links::{self, Hop};
+use crate::links;
 use crate::operations::would_lose_majority;
 use crate::replica::Replica;
 use crate::status::Status;
@@ -171,7 +171,7 @@ impl PeerListener {
                 let address = ClientAddress::forwarded(incoming.hello.client, &incoming.stream);
                 self.replica.router.serve_from_member(
                     &self.replica,
-                    from,
+                    (from, incoming.hello.last_hop()),
                     incoming.hello.access,
                     Stream::Tcp(incoming.stream),
                     address,
@@ -188,13 +188,11 @@ impl PeerListener {
             Request::RemoteSession => match self.replica.router.participant_endpoint() {
                 Some(endpoint) => {
                     incoming.answer(Answer::Welcome).await;
-                    // A relay ends the connection itself when one of its links breaks.
-                    let Hello { address: origin, is_relayed, .. } = incoming.hello;
-                    let hop = Hop::to_peer(&origin).filter(|_| !is_relayed);
-                    let watched = hop.map(|hop| self.replica.router.forwarders.register_on(hop));
+                    let watched = Rc::default();
+                    self.replica.router.forwarders.watch_link(incoming.hello.last_hop(), &watched);
                     let stream = Stream::Tcp(incoming.stream);
                     let address = ClientAddress::of(&stream);
-                    endpoint.serve_forwarded(stream, address, watched, &[]);
+                    endpoint.serve_forwarded(stream, address, Some(watched), &[]);
                 }
                 None => incoming.answer(self.redirect()).await,
             },

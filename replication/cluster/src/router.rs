@@ -117,7 +117,7 @@ impl Router {
     pub(crate) fn serve_from_member(
         self: &Rc<Self>,
         replica: &Rc<Replica>,
-        member: u64,
+        (member, hop): (u64, Option<Hop>),
         policy: Option<AccessPolicy>,
         stream: Stream,
         address: ClientAddress,
@@ -129,6 +129,7 @@ impl Router {
             let group = replica.group();
             !group.is_leader() || group.progress(member).is_some_and(|progress| progress.active)
         });
+        self.forwarders.watch_link(hop, &client);
         tokio::task::spawn_local(async move {
             tokio::select! {
                 () = router.route(stream, address, Some(client.clone()), policy, is_admin) => {}

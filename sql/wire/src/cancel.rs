@@ -163,7 +163,7 @@ impl CancelRegistry {
         delegates.count()
     }
 
-    fn flag_of(&self, process: i32) -> Option<CancelFlag> {
+    pub(crate) fn flag_of(&self, process: i32) -> Option<CancelFlag> {
         self.lock().by_process.get(&process).map(|entry| entry.flag.clone())
     }
 

@@ -225,7 +225,10 @@ impl CatalogLink {
     pub(crate) fn end_lost_delegate(self: Rc<Self>, process: i32) {
         tokio::task::spawn_local(async move {
             self.core.sleep(SILENCE_MAX / 2).await;
-            self.signal_delegate(process, SignalKind::Terminate);
+            // A new session may have the process ID by now.
+            if self.cancels.flag_of(process).is_none() {
+                self.signal_delegate(process, SignalKind::Terminate);
+            }
         });
     }
 }

@@ -166,16 +166,17 @@ impl Connection {
                     return Err(ConnectionError::Fatal(error));
                 }
                 next = relay_until_control(&mut relay, &mut self.buffered, &mut delegate) => next?,
-                () = &mut lost => {
-                    handle.link.clone().end_lost_delegate(handle.process);
-                    None
-                }
+                () = &mut lost => None,
             };
             match next {
                 // The delegate now holds the transaction's table locks.
                 Some(Control::Accepted(_)) => drop(locks.take()),
                 Some(Control::Move(image)) => break image,
-                _ => return relay.outcome().map(|()| false),
+                _ => {
+                    // A delegate on a broken path may not learn that its connection has closed.
+                    let ended = relay.outcome().inspect_err(|_| handle.link.clone().end_lost_delegate(handle.process));
+                    return ended.map(|()| false);
+                }
             }
         };
         handle.idle = Some((delegate, leader));
