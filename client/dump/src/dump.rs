@@ -51,24 +51,25 @@ const TABLES_QUERY: &str = "SELECT c.name, a.columns, k.columns, a.all_columns, 
 /// The search path for the bodies of routines. Calls of built-in functions are not qualified, so it omits the schemas
 /// that overload one. It also omits a schema in which an ordinary role has a routine, operator, type or relation with
 /// the name of another role's, because that role's code could then resolve to it. Most routines need `public`, so
-/// it is omitted only if such a role is not the owner of all of them.
+/// it is omitted only if another role's routine mentions that name. Any routine may use an operator, as in `IN`.
 const PATH_QUERY: &str = "WITH object (kind, name, schema, owner) AS (
         SELECT 1, proname, pronamespace, proowner FROM pg_proc WHERE oid >= 16384
         UNION ALL SELECT 2, oprname, oprnamespace, oprowner FROM pg_operator
         UNION ALL SELECT 3, relname, relnamespace, relowner FROM pg_class WHERE oid >= 16384 AND relkind NOT IN ('i', 'I')
         UNION ALL SELECT 3, typname, typnamespace, typowner FROM pg_type
             WHERE oid >= 16384 AND typrelid = 0 AND typcategory <> 'A'),
-    overload AS (SELECT pronamespace AS schema, proowner AS owner FROM pg_proc
+    overload AS (SELECT 1 AS kind, proname AS name, pronamespace AS schema, proowner AS owner FROM pg_proc
         WHERE prolang NOT IN (12, 13) AND proname IN (SELECT proname FROM pg_proc WHERE pronamespace = 11)),
-    namesake AS (SELECT schema, owner FROM object
+    namesake AS (SELECT kind, name, schema, owner FROM object
         JOIN (SELECT kind, name FROM object GROUP BY 1, 2 HAVING count(DISTINCT owner) > 1) shared USING (kind, name)),
-    untrusted AS (SELECT schema, owner FROM (TABLE overload UNION TABLE namesake) found
+    untrusted AS (SELECT kind, name, schema, owner FROM (TABLE overload UNION TABLE namesake) found
         JOIN pg_roles r ON r.oid = owner AND NOT r.rolsuper)
     SELECT string_agg(quote_ident(nspname), ', ' ORDER BY nspname <> 'public', nspname)
     FROM pg_namespace n WHERE USER_SCHEMA AND CASE nspname
         WHEN 'public' THEN n.oid NOT IN (SELECT schema FROM untrusted
-            JOIN (SELECT DISTINCT proowner FROM pg_proc WHERE oid >= 16384 AND prolang NOT IN (12, 13) AND pronamespace IN (
-                SELECT oid FROM pg_namespace n WHERE USER_SCHEMA)) routine ON proowner <> owner)
+            JOIN (SELECT proowner, prosrc FROM pg_proc WHERE oid >= 16384 AND prolang NOT IN (12, 13) AND pronamespace IN (
+                SELECT oid FROM pg_namespace n WHERE USER_SCHEMA)) routine
+            ON proowner <> owner AND (kind = 2 OR strpos(lower(prosrc), lower(name)) > 0))
         ELSE n.oid NOT IN (SELECT schema FROM overload UNION ALL SELECT schema FROM untrusted) END";
 
 /// How often a dump reads a schema that keeps changing before it gives up.

@@ -569,6 +569,21 @@ fn a_restore_does_not_run_another_roles_overload_in_public() {
 }
 
 #[test]
+fn an_applications_own_overload_does_not_stop_its_restore() {
+    let (source, target, files) = (Server::start(&[]), Server::start(&[]), directory());
+    source.connect().ok("create role app; grant create on schema public to app;
+        create function unrelated() returns int language sql as 'select 1';
+        set role app;
+        create function round(float8, int) returns float8 language sql as 'select round($1::numeric, $2)::float8';
+        create function is_whole(v float8) returns bool language plpgsql as 'begin return round(v, 0) = v; end';
+        create table t (v float8 check (is_whole(v))); insert into t values (2)");
+    let dump = succeeds(&mut cairn(files.path(), &["dump", &url(source.port())]));
+    std::fs::write(files.path().join("all.sql"), dump).unwrap();
+    succeeds(&mut cairn(files.path(), &["restore", "all.sql", &url(target.port())]));
+    assert_eq!(target.connect().ok("table t").text(), "2");
+}
+
+#[test]
 fn expiry_runs_the_triggers_of_a_referencing_table_as_their_owner() {
     let server = Server::start(&[]);
     let mut admin = server.connect();
