@@ -1,23 +1,30 @@
 //! Client admission: the stored access records, and the check of a user name under `trust` authentication.
 
+use cairn_sql_catalog::CatalogError;
 use cairn_sql_catalog::access::AccessRecord;
 use cairn_sql_catalog::role::predefined;
 use cairn_sql_types::{SqlError, SqlState};
-use cairn_txn::{Access, Isolation};
+use cairn_txn::{Access, Isolation, Shard, Txn};
 
 use crate::core::Core;
 use crate::failure::{catalog_error, txn_error};
 
+/// Reads committed rows of the catalog. This also works on a follower.
+pub(crate) fn read_committed<T>(
+    shard: &mut Shard,
+    read: impl FnOnce(&Shard, &Txn) -> Result<T, CatalogError>,
+) -> Result<T, SqlError> {
+    let mut txn = shard.begin(Isolation::RepeatableRead, Access::ReadOnly).map_err(txn_error)?;
+    let begun = shard.begin_statement(&mut txn).map_err(txn_error);
+    let found = begun.and_then(|()| read(shard, &txn).map_err(catalog_error));
+    shard.abort(txn);
+    found
+}
+
 impl Core {
     /// Reads the committed version of an access record. This also works on a follower.
     pub fn access_record<T: AccessRecord>(&self) -> Result<T, SqlError> {
-        self.with_shard(|shard| {
-            let mut txn = shard.begin(Isolation::RepeatableRead, Access::ReadOnly).map_err(txn_error)?;
-            let begun = shard.begin_statement(&mut txn).map_err(txn_error);
-            let record = begun.and_then(|()| T::read(shard, &txn).map_err(catalog_error));
-            shard.abort(txn);
-            record
-        })
+        self.with_shard(|shard| read_committed(shard, T::read))
     }
 
     /// Stores an access record and waits until it is durable.

@@ -43,7 +43,7 @@ impl LeaseServer {
         let holders: &[String] = if is_enabled && !fault!(ForgetCatalogLeases) { instances } else { &[] };
         core.grantor.scope.set(if is_enabled { Scope::Cluster } else { Scope::Upgrading });
         core.grantor.ledger.replace(Ledger::inherit(term, holders, core.monotonic_nanos()));
-        core.grantor.versions.stored.set(core.with_shard(stored_cluster_version).map_err(catalog_error)?);
+        core.grantor.versions.stored.set(core.with_shard(stored_cluster_version)?);
         grantor::start(&core);
         Ok(Self(core))
     }

@@ -12,12 +12,13 @@ use cairn_sql_catalog::cluster_version::{ClusterVersion, Feature};
 use cairn_sql_catalog::index_keys::{DIGEST_FORMAT, KEY_FORMAT};
 use cairn_sql_catalog::schema::{Distribution, IndexKey, Table};
 use cairn_sql_catalog::sharding::is_enforceable_when_sharded;
-use cairn_sql_catalog::{Catalog, CatalogError, Oid, leased};
+use cairn_sql_catalog::{Catalog, Oid, leased};
 use cairn_sql_types::functions::cql::TOKEN;
 use cairn_sql_types::{SqlError, SqlState};
-use cairn_txn::{Access, Isolation, Shard, Txn};
+use cairn_txn::{Shard, Txn};
 
 use crate::core::Core;
+use crate::core::access::read_committed;
 use crate::failure::catalog_error;
 
 /// The interval at which DDL checks whether the instances have reported their releases.
@@ -70,12 +71,8 @@ pub fn cluster_has(core: &Core, feature: Feature) -> bool {
 }
 
 /// Reads the stored cluster version. This also works on a follower.
-pub fn stored_cluster_version(shard: &mut Shard) -> Result<ClusterVersion, CatalogError> {
-    let mut txn = shard.begin(Isolation::RepeatableRead, Access::ReadOnly)?;
-    let begun = shard.begin_statement(&mut txn).map_err(CatalogError::from);
-    let version = begun.and_then(|()| ClusterVersion::read(shard, &txn));
-    shard.abort(txn);
-    version
+pub fn stored_cluster_version(shard: &mut Shard) -> Result<ClusterVersion, SqlError> {
+    read_committed(shard, ClusterVersion::read)
 }
 
 /// Returns a table's gated definitions: its coordinator checks, its cross-shard EXCLUDE and deferrable unique
