@@ -8,6 +8,7 @@
 //! cannot stop a worker with REVOKE or with forced row-level security. Routines do not inherit those privileges.
 //!
 //! `cairn.restricted` is for workers that have a session of the owner. It restricts each statement, and keeps the role.
+//! Row expiry also runs the triggers of other tables as their owners.
 
 use cairn_sql_binder::ddl::Ddl;
 use cairn_sql_binder::remote::interleaved::parts;
