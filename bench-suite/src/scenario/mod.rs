@@ -141,6 +141,7 @@ mod tests {
             "measure-interference cairn vinyl",
             "measure-scales cairn directory 4",
             "count-instructions old new",
+            "count-instructions --table --rows tpcb-like,update-row --keep profiles old new",
             "count-syncs cairn",
             "scale cairn --shards 2,4 --crossing 0,50 --seconds 1 --clients 8 --protocol simple",
         ] {

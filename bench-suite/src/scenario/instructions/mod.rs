@@ -3,6 +3,8 @@
 //! Two servers run for the same time, with different numbers of transactions. The difference between their counts
 //! excludes startup and idle work. Counts still vary by about 1 %, depending on how often the core sleeps.
 
+mod table;
+
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -45,6 +47,15 @@ pub struct Options {
     /// Omits the count with pg_recvlogical.
     #[arg(long, requires = "slot")]
     no_consumer: bool,
+    /// Prints a table of transactions, routines and the rows of large statements, at READ COMMITTED.
+    #[arg(long, conflicts_with = "slot")]
+    table: bool,
+    /// Counts only these rows of the table.
+    #[arg(long, requires = "table", value_delimiter = ',')]
+    rows: Vec<table::Workload>,
+    /// Keeps the table's profiles in this directory, as `N-ROW.out`. N counts the binaries from 0.
+    #[arg(long, requires = "table", value_name = "DIRECTORY")]
+    keep: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -80,6 +91,9 @@ impl Slot {
 pub(super) fn count(options: &Options, directory: &Path) -> Result<(), BenchError> {
     // Fail before loading any data if valgrind is missing.
     output(Command::new("valgrind").arg("--version"))?;
+    if options.table {
+        return table::count(options, directory);
+    }
     let mut baselines = HashMap::new();
     let workloads = if options.slot { WITH_SLOT } else { PLAIN };
     for (number, binary) in options.cairn.iter().enumerate() {
