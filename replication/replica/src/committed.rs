@@ -73,6 +73,10 @@ impl Committed {
 
     /// Queues newly committed entries.
     pub fn add(&mut self, entries: Vec<RaftEntry>) {
+        debug_assert!(
+            self.waiting.back().into_iter().chain(&entries).is_sorted_by(|one, next| one.index + 1 == next.index),
+            "a gap or a repetition would make the replicas differ"
+        );
         self.waiting.extend(entries);
     }
 
@@ -100,6 +104,7 @@ impl Committed {
         let mut large = None;
         while self.reading.is_none() && !must_wait(&role) {
             let Some(entry) = self.waiting.pop_front() else { break };
+            debug_assert!(entry.index <= group.status().committed, "engines cannot roll an entry back");
             let read = group.apply(&entry, journal).map_err(ApplyError::Log)?;
             met = entry.index;
             if entry.index <= self.applied || read.payload == Payload::Part {

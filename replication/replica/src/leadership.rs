@@ -43,6 +43,10 @@ impl Leadership {
         let term = group.is_leader().then_some(status.term);
         // A leader that was replaced and re-elected in the meantime must step down first.
         let is_another = self.elected.map(|(term, _)| term) != term;
+        debug_assert!(
+            term.zip(self.elected).is_none_or(|(term, (earlier, _))| term >= earlier),
+            "the term has decreased, so two leaders could share one"
+        );
         if is_another {
             self.elected = term.map(|term| (term, status.last));
         }

@@ -88,7 +88,9 @@ impl TwoPhaseCommit {
         let own = core.own_shard().map(|(name, _)| name);
         parts.sort_by_key(|part| (Some(&part.replica_set) != own.as_ref(), part.replica_set.clone()));
         let names = has_catalog_part.then_some(CATALOG_SHARD).into_iter();
-        let shards = names.chain(parts.iter().map(|part| &*part.replica_set)).map(str::to_owned).collect();
+        let shards: Vec<String> = names.chain(parts.iter().map(|part| &*part.replica_set)).map(str::to_owned).collect();
+        debug_assert!(shards.windows(2).all(|pair| pair[0] != pair[1]), "a shard prepares one part under a global id");
+        debug_assert!(parts.iter().all(|part| part.is_enlisted), "a participant without a transaction cannot prepare");
         Ok(Self { core: core.clone(), running, parts, shards })
     }
 
@@ -113,6 +115,9 @@ impl TwoPhaseCommit {
     /// Tries to abort at the primary, and returns the outcome if it is certain.
     async fn give_up(mut self) -> Option<Outcome> {
         let core = self.core.clone();
+        // A resolver may find all parts prepared and commit. Only the primary can order the abort before that, so no
+        // other participant may hear of it first.
+        debug_assert_eq!(*self.parts[0].replica_set, *self.shards[0], "the first participant is the primary");
         let abort = Request::Decide { gid: self.running.gid.clone(), outcome: Outcome::Abort, durably: true };
         let reply = send_decision(&self.core, &mut self.parts[0], &abort);
         let primary = self.core.timeout(CANCEL_GRACE, reply).await.ok().flatten();
@@ -137,6 +142,8 @@ impl TwoPhaseCommit {
         client: &mut impl Client,
     ) -> Result<(), SqlError> {
         let core = self.core.clone();
+        debug_assert_eq!(self.shards[0], CATALOG_SHARD, "resolvers ask the first shard for the outcome");
+        // Waiting for a lock after any part has prepared could deadlock with a reader of the prepared rows.
         two_phase::check_deferred_constraints(backend).await?;
         // Once the catalog shard has prepared, no participant can be removed.
         self.check_removals()?;
@@ -147,11 +154,17 @@ impl TwoPhaseCommit {
         let ballot = self.prepare(backend, Vec::new(), Duration::ZERO).await;
         let votes = ballot.votes.iter().copied().chain([Vote::Prepared(at.0)]);
         let Some(outcome @ Outcome::Commit(_)) = rules::count_votes(votes) else {
+            // The abort is durable before anyone hears of it. Otherwise the next leader could find all parts prepared.
             let logged = async { core.wait_until_durable(shard::apply(&core, own.number, Outcome::Abort)?).await };
             logged.await.map_err(|error| unknown_outcome_error(&error))?;
             self.deliver(Outcome::Abort, LogIndex::ZERO).await;
             return Err(ballot.into_error());
         };
+        debug_assert!(
+            matches!(outcome, Outcome::Commit(greatest) if greatest >= at.0),
+            "a part commits before it prepared"
+        );
+        // The commit point needs this record too: a next leader without it would abort the other parts.
         control::wait_durable(backend, own.wait).await?;
         timestamps::commit_wait(&core, at).await;
         let _delivery = is_ddl.then(|| core.remote_state.get().schema_deliveries.clone());
@@ -184,6 +197,7 @@ impl TwoPhaseCommit {
         let _delivery = changes_schema(&backend.state).then(|| self.core.remote_state.get().schema_deliveries.clone());
         let committed = match rules::count_votes(ballot.votes.iter().copied()) {
             Some(Outcome::Commit(greatest)) => {
+                // Otherwise a snapshot could include the commit, and not wait for a part that prepared above it.
                 self.core.shared_clock().observe(Timestamp(greatest));
                 control::commit_local_boxed(backend, ClientRef::new(client)).await
             }
@@ -191,6 +205,7 @@ impl TwoPhaseCommit {
         };
         let outcome = match &committed {
             Ok(()) => Outcome::Commit(control::last_commit_timestamp(&backend.activity).0),
+            // The parts stay prepared, because only the next leader's log can decide them.
             Err(error) if error.state() == SqlState::STATEMENT_COMPLETION_UNKNOWN => return committed,
             Err(_) => Outcome::Abort,
         };
@@ -236,7 +251,12 @@ impl TwoPhaseCommit {
         };
         // A cancel request may arrive late, so its session must not be used again.
         cancelled.into_iter().for_each(|at| self.parts[at].remote.in_flight = true);
-        Ballot { votes: votes.iter().map(Cell::get).collect(), error: interruption.or(failure.take()) }
+        let ballot = Ballot { votes: votes.iter().map(Cell::get).collect(), error: interruption.or(failure.take()) };
+        debug_assert!(
+            ballot.error.is_some() || ballot.votes.iter().all(|vote| matches!(vote, Vote::Prepared(_))),
+            "a missing vote has a reason for the client"
+        );
+        ballot
     }
 
     /// Sends the outcome to the participants once `after` is durable on this shard, and returns their replies. If they
@@ -255,6 +275,11 @@ impl TwoPhaseCommit {
             let request =
                 Request::Decide { gid: self.running.gid.clone(), outcome, durably: outcome == Outcome::Abort };
             let replies = join_all(self.parts.iter_mut().map(|part| send_decision(&self.core, part, &request))).await;
+            debug_assert!(
+                replies.iter().flatten().all(|status| rules::agrees(*status, outcome)),
+                "transaction {} has the outcome {outcome:?}, but its participants report {replies:?}",
+                self.running.gid
+            );
             self.finish(&replies);
             replies
         });

@@ -187,11 +187,16 @@ impl<'a> Sweep<'a> {
         if rules::final_outcome(status).is_none() {
             let statuses = join_all(others.iter().map(|shard| status_of(shard))).await;
             let verdict = rules::verdict(statuses.into_iter().chain([Some(status)]))?;
+            // The verdict is only a proposal. The coordinator or another resolver may have decided first.
             status = self.ask_status(primary, &decide(verdict, !fault!(SendUnloggedOutcome))).await?;
         }
         let outcome = rules::final_outcome(status)?;
         let decision = decide(outcome, outcome == Outcome::Abort);
         let replies = join_all(others.iter().map(|shard| self.ask_status(shard, &decision))).await;
+        debug_assert!(
+            replies.iter().flatten().all(|reply| rules::agrees(*reply, outcome)),
+            "transaction {gid} has the outcome {outcome:?}, but its participants report {replies:?}"
+        );
         let silent = others.iter().zip(replies).filter(|(_, reply)| reply.is_none()).map(|(shard, _)| shard.as_str());
         silent.chain([primary]).for_each(|shard| schedule_sweep(self.core, shard));
         Some(())
@@ -205,6 +210,7 @@ impl<'a> Sweep<'a> {
             |batch: Vec<&Decision>| Request::Confirm(batch.iter().map(|one| (one.gid.clone(), one.at)).collect());
         let mut done: Vec<&Decision> = decisions.iter().collect();
         if !fault!(ForgetTooEarly) {
+            // All commits are durable before any row goes. A shard without a row answers like one that never prepared.
             self.send_to_others(&mut done, commits).await;
             self.send_to_others(&mut done, gids).await;
         }

@@ -80,6 +80,15 @@ pub fn final_outcome(primary: Status) -> Option<Outcome> {
     }
 }
 
+/// Returns whether a participant's reply to a final outcome is consistent with it.
+pub(crate) fn agrees(reply: Status, outcome: Outcome) -> bool {
+    match (reply, outcome) {
+        (Status::Unknown, _) | (Status::Aborted, Outcome::Abort) => true,
+        (Status::Committed(own), Outcome::Commit(at)) => own == at || own == NO_TIMESTAMP || at == NO_TIMESTAMP,
+        _ => false,
+    }
+}
+
 /// Returns what a coordinator that has given up reports to its client, given the replies of the primary and then of the
 /// other participants. `None` means 40003.
 pub fn reported_outcome(replies: impl IntoIterator<Item = Option<Status>>) -> Option<Outcome> {

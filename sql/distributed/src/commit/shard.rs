@@ -77,6 +77,7 @@ impl<'a> Preparing<'a> {
         if parts.refused.borrow().contains_key(gid) && !fault!(PrepareAfterStatus) {
             return Err(rolled_back_error());
         }
+        debug_assert!(prepared_number(core, gid).is_none(), "transaction {gid} prepares twice on one shard");
         parts.origins.borrow_mut().insert(gid.to_owned(), Origin { session: Rc::downgrade(session), prepared: None });
         Ok(Self { core, gid })
     }
@@ -207,6 +208,8 @@ async fn prepare(backend: &mut Backend, gid: &str, participants: Vec<String>) ->
         ddl_locks::store_additive_changes(backend).await?;
     }
     let core = backend.core.clone();
+    // From here until the record is submitted, a status request waits. If it answered "unknown" in between, a resolver
+    // would abort a transaction that then prepares, and that its coordinator commits.
     let preparing = Preparing::begin(&core, gid, &backend.activity)?;
     let (handle, at) = two_phase::prepare_part(backend, gid, &participants, PartFormat::Timed).await?;
     if has_ddl {
@@ -216,6 +219,7 @@ async fn prepare(backend: &mut Backend, gid: &str, participants: Vec<String>) ->
     drop(preparing);
     core.services.kick();
     control::clean_up_transaction(backend, true, &mut NullClient);
+    // The last vote is the commit point, so a vote for a record that a crash can lose would tear the transaction.
     control::wait_durable(backend, handle.wait).await?;
     timestamps::commit_wait(&core, at).await;
     Ok(at)
@@ -226,6 +230,13 @@ async fn decide(core: &Rc<Core>, gid: &str, outcome: Outcome) -> Result<Status, 
     wait_for_prepare(core, gid).await;
     let Some(number) = prepared_number(core, gid) else { return status(core, gid, outcome == Outcome::Abort) };
     let holder = core.with_shard(|shard| shard.prepared_txn(&prepared::place(number)));
+    debug_assert!(
+        match (outcome, status(core, gid, false)) {
+            (Outcome::Commit(at), Ok(Status::Prepared(prepared))) => at == NO_TIMESTAMP || at >= prepared,
+            _ => true,
+        },
+        "readers below the prepare timestamp of {gid} have not waited for {outcome:?}"
+    );
     apply(core, number, outcome)?;
     core.remote_state.get().parts.origins.borrow_mut().remove(gid);
     if let Some(holder) = holder {

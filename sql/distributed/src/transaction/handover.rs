@@ -51,8 +51,11 @@ pub fn count_participants(backend: &Backend) -> usize {
 impl DetachedTransaction {
     /// Takes the transaction and its participants out of a backend, which becomes idle.
     pub fn take(backend: &mut Backend) -> (Self, Vec<DetachedSession>) {
-        let snapshot = export_snapshot(backend);
+        // The snapshot is exported first, because taking the participants ends the state that holds it.
+        let (snapshot, expected) = (export_snapshot(backend), count_participants(backend));
         let (distributed, participants) = take_image(&backend.core, &backend.state, backend.remote_state.get_mut());
+        debug_assert_eq!(participants.len(), expected, "the receiver expects one connection for each participant");
+        debug_assert_eq!(count_participants(backend), 0, "two coordinators could decide the same transaction");
         let (participants, sessions) = participants.into_iter().map(|(image, remote)| (image, remote.detach())).unzip();
         (Self { local: MovingTransaction::take(backend), snapshot, distributed, participants }, sessions)
     }
@@ -65,6 +68,7 @@ impl DetachedTransaction {
         restore_locks: impl FnOnce(&mut Backend) -> Result<(), SqlError>,
     ) -> Result<(), SqlError> {
         let Self { local, snapshot, distributed, participants } = self;
+        debug_assert_eq!(count_participants(backend), 0, "the arriving transaction would adopt those of another");
         local.restore(backend, |backend| {
             restore_locks(backend)?;
             restore_snapshot(backend, snapshot);

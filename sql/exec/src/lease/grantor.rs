@@ -187,6 +187,7 @@ pub(crate) fn begin_revocation(core: &Core) {
 }
 
 pub(crate) fn end_revocation(core: &Core) {
+    debug_assert!(core.grantor.is_revoked.get(), "the caches were published during a schema change");
     core.grantor.revocations.update(|count| count - 1);
     publish(core);
 }
@@ -250,7 +251,9 @@ fn revoke_caches_future(backend: &Backend) -> BoxFuture<'_, Result<Revocation, S
             wait_out_silent_holders(&backend.core).await;
             begin_revocation(&backend.core);
             let revocation = Revocation(backend.core.clone());
+            // A holder that has not seen the revocation would bind statements to the old schema after the commit.
             wait_for_holders(&backend.core).await;
+            debug_assert!(backend.core.grantor.is_revoked.get(), "the caches were published during a schema change");
             revocation
         };
         within_lock_timeout(backend, backend.statement_deadline(), revoke).await
@@ -269,6 +272,7 @@ pub(crate) struct ClosedTable(Rc<Core>, TableId);
 
 impl ClosedTable {
     pub(crate) fn record_grant(&self, mode: TableLockMode) {
+        debug_assert!(self.0.grantor.is_closed(self.1), "coordinators could still lock the table without asking");
         self.0.grantor.fences.raise(self.1, mode, self.0.grantor.version());
     }
 }
@@ -298,6 +302,7 @@ pub(crate) async fn close_table(
         *core.grantor.closed.borrow_mut().entry(id).or_default() += 1;
         let closed = ClosedTable(core.clone(), id);
         advance(core);
+        // Each acknowledgement brings the table's users. A lock request before the last one would overtake them.
         wait_for_holders(core).await;
         Some(closed)
     };

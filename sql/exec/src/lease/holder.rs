@@ -117,6 +117,7 @@ impl LeaseHolder {
                 link.asked.set(Some(now));
             }
             if releases {
+                // The lease ends before the report, which lets DDL proceed at once.
                 cache.expires.store(0, Ordering::SeqCst);
                 link.asked.set(None);
             }
@@ -125,6 +126,7 @@ impl LeaseHolder {
                 link.waiting.borrow_mut().insert(number, reply);
                 requests.push((number, request));
             }
+            // The version is read first. A later one would acknowledge closed tables whose users are not in the list.
             let (version, users) = (cache.version.load(Ordering::SeqCst), cache.locks.report());
             let report = Report {
                 version,
@@ -175,7 +177,11 @@ impl LeaseHolder {
         let is_new = cache.version.swap(update.version, Ordering::SeqCst) != update.version;
         cache.locks.set_closed(update.closed);
         match update.grants.map(|is_granted| link.asked.take().filter(|_| is_granted)) {
-            Some(Some(asked)) => cache.expires.store(rules::usable_until(asked), Ordering::SeqCst),
+            Some(Some(asked)) => {
+                debug_assert!(update.is_revoked || link.catalog.borrow().is_some(), "a lease needs its link's catalog");
+                // Counted from the arrival, a delayed grant would outlast the grantor's record of it.
+                cache.expires.store(rules::usable_until(asked), Ordering::SeqCst);
+            }
             Some(None) => link.is_refused.set(true),
             None => {}
         }

@@ -144,6 +144,7 @@ impl Link {
             }
             grantor.ledger.borrow_mut().observe(report.version);
             if report.is_acknowledgement {
+                // The proxy locks come first, because the acknowledgement lets a conflicting lock request proceed.
                 grantor.proxies.update(core, Some(&self.holder), &report.users);
                 grantor.ledger.borrow_mut().acknowledge(&self.holder, report.version);
             }
@@ -198,6 +199,8 @@ impl Link {
                 *sent = Some(image);
             }
         }
+        debug_assert!(is_revoked || sent.is_some(), "a lease without a revocation needs the current catalog");
+        // The lease is recorded before it is sent, so that DDL waits for it even if the holder never answers.
         let grants = self.renews.take().then(|| self.is_member.get());
         if grants == Some(true) {
             grantor.ledger.borrow_mut().grant(&self.holder, self.core.monotonic_nanos());

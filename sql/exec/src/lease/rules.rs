@@ -56,6 +56,10 @@ impl Ledger {
     /// Begins a new version.
     pub(super) fn advance(&mut self) {
         self.version += 1;
+        debug_assert!(
+            !self.version.is_multiple_of(1 << COUNTER_BITS),
+            "the version has reached those of the next term"
+        );
     }
 
     /// Continues above a version that a holder has seen. `cairn recover` can lower the Raft term.
@@ -73,6 +77,7 @@ impl Ledger {
 
     /// Records that a holder has applied a version.
     pub(super) fn acknowledge(&mut self, holder: &str, version: u64) {
+        debug_assert!(version <= self.version, "a change would not wait for a holder that seems to be ahead of it");
         if let Some(lease) = self.leases.get_mut(holder) {
             lease.acknowledged = version;
         }

@@ -194,6 +194,7 @@ impl SessionDirectory {
                 serve_delegate(self, peer, *session, options).await
             }
             Control::Participant(process) if self.participants.borrow().contains_key(&process) => {
+                // The sender opens its next connection only after this answer, so the list is in the session's order.
                 Control::Accepted(self.id).send(&mut peer).await?;
                 let stream = peer.into_stream().map_err(io::Error::other)?;
                 let mut participants = self.participants.borrow_mut();
@@ -223,7 +224,8 @@ impl SessionDirectory {
         let instance =
             Instance { name, token, outbox, misses: 0, report: InstanceReport::default(), answered, is_late: false };
         instance.send(self.heartbeat(number, self.leader.login_rules()));
-        instances.insert(number, instance);
+        let replaced = instances.insert(number, instance);
+        debug_assert!(replaced.is_none_or(|old| old.token == token), "two instances would have the same process IDs");
         Ok((number, outgoing))
     }
 

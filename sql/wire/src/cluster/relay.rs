@@ -44,6 +44,7 @@ pub(crate) struct Relay {
 impl Relay {
     /// Records a message of this type for the delegate.
     pub(crate) fn record_request(&mut self, kind: u8) {
+        debug_assert_ne!(kind, CONTROL, "a client could forge the state of a session");
         if self.awaited == 0 && matches!(kind, b'Q' | b'E') {
             self.is_cancelled.set(false);
         }

@@ -149,9 +149,12 @@ impl Connection {
         self.repeat_unnamed_statement();
         let mut relay = Relay::default();
         self.interrupted.iter().for_each(|action| relay.record_request(action.message_type()));
+        // The table locks stay listed here until the delegate has its own. DDL could otherwise run in between.
         let (mut image, locks) = self.depart_to_instance();
+        let (departed, opened) = (self.session.take_departed_participants(), participants.len());
+        debug_assert_eq!(departed.len(), opened, "a participant without a connection would lose its writes");
         let shard = handle.link.instance.participant_listener();
-        for (participant, stream) in self.session.take_departed_participants().into_iter().zip(participants) {
+        for (participant, stream) in departed.into_iter().zip(participants) {
             let host = shard.as_ref().filter(|shard| participant.runs_on(&shard.core)).map(ParticipantHost::of);
             let lost = Box::pin(handle.link.clone().until_lost(leader.clone()));
             image.cancel_keys.push(serve_open_participant(participant, stream, host, lost));
