@@ -143,6 +143,13 @@ enum Command {
         #[arg(value_name = "N")]
         weight: u32,
     },
+    /// Cancels rebalancing: restores the previous weights, so that the moved rows return.
+    CancelRebalancing {
+        #[command(flatten)]
+        peer: Peer,
+        /// The tier. The default is every tier whose buckets are moving or due to move.
+        tier: Option<String>,
+    },
     /// Writes a consistent online backup of all replica sets to a new data directory.
     Backup {
         #[command(flatten)]
@@ -581,6 +588,9 @@ fn execute(
         }
         Command::Weight { peer, replicaset, weight } => {
             return peer.send(&cluster::Command::Weight(replicaset, weight));
+        }
+        Command::CancelRebalancing { peer, tier } => {
+            cluster::cancel_rebalancing(&peer.configure()?, &peer.peer, tier).map_err(|error| peer.explain(&error))?
         }
         Command::Backup { peer, directory } => {
             let config = peer.configure()?;

@@ -21,8 +21,17 @@ impl AuditedCommand {
             Request::History(..) => (EventKind::Backup, "archive".to_owned()),
             request => (EventKind::Cluster, cluster_command(request)?),
         };
+        Some(Self::new(log, kind, command, incoming))
+    }
+
+    /// Describes a cluster command that arrives as a service instead of a request.
+    pub(crate) fn named(log: AuditLog, command: String, incoming: &Incoming) -> Self {
+        Self::new(log, EventKind::Cluster, command, incoming)
+    }
+
+    fn new(log: AuditLog, kind: EventKind, command: String, incoming: &Incoming) -> Self {
         let actor = Actor { client: incoming.stream.tcp().peer_addr().ok(), ..Actor::default() };
-        Some(Self { log, event: Event::new(kind, Some(Arc::new(actor))).with_detail(command) })
+        Self { log, event: Event::new(kind, Some(Arc::new(actor))).with_detail(command) }
     }
 
     pub(crate) fn record(self, answer: &Answer) {

@@ -193,6 +193,8 @@ pub(crate) enum Service {
     Failure(crate::status::notes::Failure),
     /// A TCP connection to the instance at this address, which the sender cannot reach.
     Relay(String),
+    /// `cairn cancel-rebalancing`, for one tier or for all.
+    CancelRebalancing(Option<String>),
 }
 
 /// The arguments of `cairn tier`.

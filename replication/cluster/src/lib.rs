@@ -95,9 +95,9 @@ mod watched;
 #[doc(hidden)]
 pub use accepted::accept_clients;
 pub use access::AccessControl;
-#[doc(hidden)]
-pub use command::recovery_plan;
 pub use command::{Command, StatusReport, WARNING, block_on, command, is_uuid, status_report};
+#[doc(hidden)]
+pub use command::{cancel_rebalancing, recovery_plan};
 pub use credentials::Credentials;
 pub use deposed::Deposed;
 pub use directory::BackupPart;

@@ -112,6 +112,16 @@ impl PeerListener {
                     };
                     incoming.answer(answer).await;
                 }
+                Service::CancelRebalancing(tier) => {
+                    let answer = match &self.database {
+                        Some(known) => self.towards_database(known),
+                        None if !self.replica.leads() => self.redirect(),
+                        None => self.cancel_rebalancing(tier.as_deref()).await.unwrap_or_else(Answer::Refused),
+                    };
+                    let command = format!("cancel-rebalancing {}", tier.unwrap_or_default()).trim_end().to_owned();
+                    incoming.audit = self.replica.audit_log().map(|log| AuditedCommand::named(log, command, &incoming));
+                    incoming.answer(answer).await;
+                }
                 Service::Relay(target) => links::relay(&target, incoming).await,
                 Service::Balancer(order) => incoming.answer(self.obey(order).await).await,
                 Service::Failure(failure) => {

@@ -332,6 +332,18 @@ impl PeerListener {
             "The weight of {set} is now {weight}. `cairn status` shows the progress of rebalancing."
         )))
     }
+
+    /// Restores the weights under which the moving rows return.
+    pub(crate) async fn cancel_rebalancing(&self, tier: Option<&str>) -> Result<Answer, Refusal> {
+        let Some(core) = self.open_core().await else { return Ok(TOO_EARLY) };
+        let tier = tier.map(|name| if name == "default" { cairn_config::DEFAULT_SHARDS } else { name });
+        let weights = core.cancel_rebalancing(tier).await.map_err(error_text)?;
+        let weights = Vec::from_iter(weights.iter().map(|(set, weight)| format!("{set}={weight}"))).join(", ");
+        Ok(Answer::Done(match weights.is_empty() {
+            true => "No buckets are moving or due to move.".to_owned(),
+            false => format!("The weights are now {weights}. `cairn status` shows the return of the moved rows."),
+        }))
+    }
 }
 
 /// Sends a request to a remote replica set through the first of its instances that answers in time.

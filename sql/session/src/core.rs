@@ -17,7 +17,7 @@ use cairn_sql_catalog::system::cluster::ReplicaSetContents;
 use cairn_sql_catalog::system::unbuilt_indexes::reindex_commands;
 use cairn_sql_distributed::participant::replica_sets;
 use cairn_sql_distributed::remote::Distributed;
-use cairn_sql_distributed::schema::{progress, rebalancer};
+use cairn_sql_distributed::schema::{cancellation, progress, rebalancer};
 use cairn_sql_distributed::transaction::backup_point::{self, BackupPoint};
 use cairn_sql_distributed::transaction::recovery;
 use cairn_sql_exec::auth::current_role::CleartextMethod;
@@ -359,6 +359,12 @@ impl Core {
     /// Sets a replica set's rebalancing weight. The default is 1.
     pub async fn set_replica_set_weight(&self, name: &str, weight: u32) -> Result<(), SqlError> {
         replica_sets::set_replica_set_weight(&self.inner, name, weight).await
+    }
+
+    /// Restores the weights of the tiers that are rebalancing, or only those of `tier`, and returns them.
+    #[doc(hidden)]
+    pub async fn cancel_rebalancing(&self, tier: Option<&str>) -> Result<BTreeMap<Arc<str>, u32>, SqlError> {
+        cancellation::cancel_rebalancing(&self.inner, tier).await
     }
 
     /// Assigns a new instance of a remote tier to a replica set.

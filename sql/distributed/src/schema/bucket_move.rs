@@ -5,10 +5,14 @@
 //!   round   for several sources at once, each in its own transaction with its destinations:
 //!             lock the cursor, move and verify the next key range, advance the cursor
 //!   end     DDL: check that all cursors are at their end, move the keys with NULL, delete the cursors
+//!   retreat DDL, if the move is cancelled: return the last key range, and lower the cursors or delete them
 //! ```
 //!
 //! A round excludes DDL, so the group's tables stay the same, but it changes no catalog row and revokes no lease. A
 //! move that begins while an instance runs an earlier release has no cursors, and each of its steps is DDL.
+//!
+//! A transaction that has found a key on its destination holds no lock there that would stop the key's return. Only the
+//! table lock does, so every step of a retreat is DDL.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -37,7 +41,7 @@ use crate::participant::pool::quote_string;
 use crate::query::results;
 use crate::schema::partitions::with_rows;
 use crate::schema::progress::{self, Scan};
-use crate::schema::range_move::{move_next_range, passed_rows_filter, placement_at};
+use crate::schema::range_move::{move_next_range, passed_rows_filter, placement_at, return_last_range};
 use crate::schema::rebalancer::{
     APPLICATION_NAME, in_own_transaction, is_conflict, lock_tables_for_rebalance, open_internal_session,
     ping_replica_sets, sum_over_sets, update_placement,
@@ -52,6 +56,9 @@ const PARALLEL_STEPS: usize = 16;
 /// The attempts to lock a cursor, during which new clients wait. The first is short, because such a client may have
 /// locked a row that a holder of the cursor needs.
 const LOCK_ATTEMPTS: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(250)];
+
+/// How long a retreat waits for a destination that has received no row.
+const UNUSED_DESTINATION_WAIT: Duration = Duration::from_secs(1);
 
 /// The reply to [`CursorRequest::Exclude`].
 type LockReply = Result<CursorRow, Vec<LockWait>>;
@@ -90,6 +97,11 @@ async fn lock_tables(backend: &mut Backend, tables: &[Arc<Table>], sets: &[Arc<s
     coordinator::lock_remote_exclusive(backend, &parts, None).await
 }
 
+/// Returns whether the tables have one placement. Otherwise a step would route some of them by the wrong cursors.
+fn move_together(tables: &[Arc<Table>]) -> bool {
+    tables.iter().all(|table| (&table.clusters, &table.spread) == (&tables[0].clusters, &tables[0].spread))
+}
+
 async fn peek(core: &Rc<Core>, set: &str, cursor: CursorId) -> Result<CursorRow, SqlError> {
     messages::ask(core, set, &Request::PeekCursor(cursor)).await
 }
@@ -121,9 +133,14 @@ pub(super) async fn begin(
     target: &BucketMap,
 ) -> Result<(), Failure> {
     let Some(old) = &tables[0].spread else { return Ok(()) };
+    debug_assert!(old.moving.is_none(), "a new target would misplace the rows that have moved");
+    debug_assert!(names.starts_with(&tables[0].clusters), "the old shares refer to positions in the list");
+    debug_assert!(move_together(tables));
     let moving = |id: Option<u64>| BucketPlacement { moving: Some(BucketMove::begin(target, id)), ..old.clone() };
     let (core, sources) = (backend.core.clone(), sources_of(&moving(None), names));
     let sets = moving_sets(&sources);
+    // A transaction that routes by the old catalog locks no cursor, so it must end before the first round. The cursors
+    // commit with the catalog row: one that is missing fails every statement on a moving bucket.
     lock_tables(backend, tables, &sets).await?;
     let id = supports_cursors(&core, &sets).await?.then(|| core.next_random());
     if let Some(id) = id {
@@ -137,6 +154,7 @@ pub(super) async fn begin(
 /// Runs the next round of a move, or ends it. The transaction must exclude DDL on the group, including new tables.
 pub(super) async fn advance(backend: &mut Backend, tables: &[Arc<Table>]) -> Result<(), Failure> {
     let Some(spread @ BucketPlacement { moving: Some(moving), .. }) = &tables[0].spread else { return Ok(()) };
+    debug_assert!(move_together(tables));
     let (core, database) = (backend.core.clone(), backend.database.oid);
     let (rebalancer, mut sources) = (&core.remote_state.get().rebalancer, sources_of(spread, &tables[0].clusters));
     let sets = moving_sets(&sources);
@@ -160,6 +178,7 @@ pub(super) async fn advance(backend: &mut Backend, tables: &[Arc<Table>]) -> Res
             };
             return run_round(round, database, sources).await;
         }
+        // The stored cursors are checked under the lock, because the new shares would hide any row that has not moved.
         lock_tables(backend, tables, &sets).await?;
         rebalancer.finished_cursors.borrow_mut().retain(|(own, _)| *own != id);
         for source in &sources {
@@ -186,6 +205,68 @@ pub(super) async fn advance(backend: &mut Backend, tables: &[Arc<Table>]) -> Res
         rebalancer.record_scan(database, table.oid, None);
     }
     update_placement(backend, tables, |old| placement_at(old, &position), &tables[0].clusters).await
+}
+
+/// Returns the last key range of a cancelled move to its sources, and ends the move once no row is left to return. The
+/// transaction must exclude DDL on the group.
+pub(super) async fn retreat(backend: &mut Backend, tables: &[Arc<Table>]) -> Result<(), Failure> {
+    let Some(spread @ BucketPlacement { moving: Some(moving), .. }) = &tables[0].spread else { return Ok(()) };
+    debug_assert!(move_together(tables));
+    let (core, database) = (backend.core.clone(), backend.database.oid);
+    let (rebalancer, mut sources) = (&core.remote_state.get().rebalancer, sources_of(spread, &tables[0].clusters));
+    // The move may resume, and must then repeat what this step undoes.
+    rebalancer.finished_cursors.borrow_mut().retain(|(own, _)| Some(*own) != moving.id());
+    tables.iter().for_each(|table| rebalancer.record_scan(database, table.oid, None));
+    let mut positions = vec![Position::Upto(moving.upto.clone()); sources.len()];
+    for (source, position) in sources.iter_mut().zip(&mut positions) {
+        if let Some(id) = moving.id() {
+            *position = peek(&core, &source.sets[0], (id, source.at)).await?.position()?;
+        }
+        if *position == Position::START {
+            omit_silent_destinations(&core, source).await;
+        }
+    }
+    lock_tables(backend, tables, &moving_sets(&sources)).await?;
+    if let Some(id) = moving.id() {
+        // A step of an earlier leader may have been in doubt, and only the cursor's lock waits for its outcome.
+        for (source, position) in sources.iter().zip(&positions) {
+            let request = CursorRequest::Exclude(LOCK_ATTEMPTS[1]);
+            let row: LockReply = move_cursors::send(backend, &source.sets[0], (id, source.at), request, None).await?;
+            if row.ok().map(|row| row.position()).transpose()?.as_ref() != Some(position) {
+                return Err(SqlError::new(SqlState::LOCK_NOT_AVAILABLE, "another step uses the rows").into());
+            }
+        }
+    }
+    let started = || sources.iter().zip(&positions).filter(|(_, position)| **position != Position::START);
+    let destinations = BTreeSet::from_iter(started().flat_map(|(source, _)| source.sets[1..].iter().cloned()));
+    let position = match started().map(|(_, position)| position).max() {
+        Some(furthest) => return_last_range(backend, tables, &Vec::from_iter(destinations), furthest).await?,
+        None => Position::START,
+    };
+    let has_ended = position == Position::START;
+    if let Some(id) = moving.id() {
+        for (source, _) in sources.iter().zip(&positions).filter(|(_, old)| has_ended || **old > position) {
+            let row = if has_ended { CursorRow::default() } else { CursorRow::of(&position) };
+            write_cursor(backend, id, source, row).await?;
+        }
+    }
+    // Storing even an unchanged placement fails the writers whose snapshots show the rows on the destination.
+    let placement = |old: &BucketPlacement| match moving.id() {
+        _ if has_ended => BucketPlacement::at_rest(old.shares.clone()),
+        Some(_) => old.clone(),
+        None => placement_at(old, &position),
+    };
+    update_placement(backend, tables, placement, &tables[0].clusters).await
+}
+
+/// Removes the destinations that do not respond from a source that has sent no row. They keep an unused cursor.
+async fn omit_silent_destinations(core: &Rc<Core>, source: &mut Source) {
+    for set in source.sets.split_off(1) {
+        let answer = core.timeout(UNUSED_DESTINATION_WAIT, peek(core, &set, (0, 0))).await;
+        if answer.is_ok_and(|row| row.is_ok()) {
+            source.sets.push(set);
+        }
+    }
 }
 
 /// Counts a table's rows on the sources: at the start of a move, and after a restart.
@@ -252,6 +333,8 @@ impl Round<'_> {
             let Position::Upto(from) = self.lock_cursor(source, process, exclude).await? else {
                 return Ok((Position::End, Vec::new()));
             };
+            // The scan starts after the lock, or it would miss a row that a holder of the cursor has just inserted. The
+            // cursor commits with the rows, so that no snapshot and no crash separates them.
             let (position, counts) = move_next_range(backend, self.tables, &source.sets[..1], &from).await?;
             write_cursor(backend, self.id, source, CursorRow::of(&position)).await?;
             Ok((position, counts))
@@ -297,6 +380,7 @@ impl Round<'_> {
             blockers.extend(waits.into_iter().filter(|own| own.process == process).flat_map(|own| own.blockers));
             return Err(SqlError::new(SqlState::LOCK_NOT_AVAILABLE, "open transactions use the rows"));
         }
+        debug_assert_eq!(rows.len(), source.sets.len(), "a client may hold the cursor on any of these replica sets");
         rows[0].clone().filter(|_| rows.iter().all(|row| *row == rows[0])).ok_or_else(|| {
             SqlError::new(SqlState::DATA_CORRUPTED, "their cursors differ; restore all replica sets from one backup")
         })

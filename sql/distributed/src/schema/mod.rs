@@ -1,6 +1,8 @@
 //! Distributed DDL, table migration and rebalancing.
 
 mod bucket_move;
+#[doc(hidden)]
+pub mod cancellation;
 pub(crate) mod default_shards;
 pub(crate) mod extensions;
 mod global_index_build;

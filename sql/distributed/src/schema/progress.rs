@@ -20,6 +20,7 @@ use cairn_sql_router::moving::CursorId;
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::TxnId;
 
+use crate::schema::cancellation::is_cancelled;
 use crate::schema::partitions::with_rows;
 use crate::schema::rebalancer::{emptied_set, wanted_shares};
 use crate::state::CoreStateExt;
@@ -317,6 +318,10 @@ fn planned_move(table: &Table, tier: &RemoteTier, record: &Record) -> Option<Tab
             let must_move = super::default_shards::is_due(table, tier)
                 || tier.weight(table.clusters.first()?) == 0 && tier.clusters.iter().any(|set| set.1 > 0);
             must_move.then(|| TableMove { has_started: record.is_copying, ..TableMove::default() })
+        }
+        Some(spread) if is_cancelled(table, std::slice::from_ref(tier)) => {
+            let buckets_wanted = buckets(&table.clusters, spread.shares.sizes(table.clusters.len()));
+            Some(TableMove { has_started: true, buckets_wanted, ..TableMove::default() })
         }
         Some(BucketPlacement { moving: Some(moving), .. }) => {
             let scan = record.scan.as_ref().filter(|scan| scan.position.shares == moving.shares);

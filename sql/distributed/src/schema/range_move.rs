@@ -68,6 +68,7 @@ pub(super) async fn move_next_range(
         }
     }
     let position = upto.as_ref().map_or(Position::End, |(key, _)| Position::Upto(key.clone()));
+    debug_assert!(position > Position::Upto(from.to_vec()), "a step must advance its position");
     let mut counts = Vec::new();
     for table in with_rows(tables) {
         let moved =
@@ -79,6 +80,47 @@ pub(super) async fn move_next_range(
         counts.push(scanned);
     }
     Ok((position, counts))
+}
+
+/// Moves the last key range up to `from` back from these destinations. Returns the position before that range.
+pub(super) async fn return_last_range(
+    backend: &mut Backend,
+    tables: &[Arc<Table>],
+    destinations: &[Arc<str>],
+    from: &Position,
+) -> Result<Position, Failure> {
+    let ty = tables[0].columns[distribution_columns(&tables[0])[0]].ty.id;
+    let upto = if let Position::Upto(key) = from { last_moved(ty, key)? } else { None };
+    let mut after: Option<(Vec<u8>, Datum)> = None;
+    for table in with_rows(tables) {
+        // The bound is exclusive, so that the step advances even if many rows have the same value.
+        let (column, _) = range_column(&backend.catalog(), table);
+        let condition = if upto.is_some() { "< $1" } else { "IS NOT NULL" };
+        let values = results::encode_values(backend, upto.iter().map(|value| (ty, value)))?;
+        let (name, skipped) = (backend.qualified_table_name(table), backend.core.config.rows_moved - 1);
+        let text = format!(
+            "SELECT {column} FROM {name} WHERE {column} {condition} ORDER BY {column} DESC LIMIT 1 OFFSET {skipped}"
+        );
+        let starts = run_in_parallel(backend, &SetStatement::for_each(destinations, &text, &values), &[ty]).await?;
+        for value in starts.into_iter().flatten().flatten() {
+            let key = encode_key_value(ty, &value)?;
+            if after.as_ref().is_none_or(|(greatest, _)| key > *greatest) {
+                after = Some((key, value));
+            }
+        }
+    }
+    let position = after.as_ref().map_or(Position::START, |(key, _)| Position::Upto(key.clone()));
+    if position >= *from {
+        return Err(SqlError::internal(format!("the keys of \"{}\" are out of order", tables[0].name)).into());
+    }
+    for table in with_rows(tables) {
+        let old = table.spread.as_ref().map(|own| BucketPlacement::at_rest(own.shares.clone()));
+        let (returned, range) =
+            (Table { spread: old, ..(**table).clone() }, (after.as_ref().map(|(_, value)| value), upto.as_ref()));
+        let (rows, _) = extract_moving_rows(backend, &returned, destinations, range).await?;
+        insert_and_verify(backend, &returned, rows).await?;
+    }
+    Ok(position)
 }
 
 /// Returns the placement in which all sources of a move are at this position, and which needs no cursors.
@@ -123,6 +165,7 @@ async fn extract_moving_rows(
             deletes.push(SetStatement { set: set.clone(), text, values });
         }
     }
+    debug_assert!(table.move_id().is_none(), "a step routes by its own position, and not by the stored cursors");
     let _moving = MovingRows::begin(&backend.activity);
     let deleted = run_in_parallel(backend, &deletes, &types_of(table, &all)).await?;
     Ok((deleted.into_iter().flatten().collect(), scanned))

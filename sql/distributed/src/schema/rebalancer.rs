@@ -3,6 +3,7 @@
 //! ```text
 //!   begin   create the tables on new replica sets            old and new shares; no row has moved
 //!   move    move key ranges in short steps (`bucket_move`)   new shares at its end
+//!   return  if the move is cancelled, move them back         old shares at its end
 //!   leave   drop the tables from sets that have no buckets
 //! ```
 //!
@@ -46,7 +47,8 @@ use crate::query::results::BinaryValue;
 use crate::schema::partitions::{tree_of, with_rows};
 use crate::schema::range_move::has_collatable_key;
 use crate::schema::{
-    bucket_move, default_shards, global_references, migration, misplaced, progress, propagate, set_tier, unused_copies,
+    bucket_move, cancellation, default_shards, global_references, migration, misplaced, progress, propagate, set_tier,
+    unused_copies,
 };
 use crate::state::CoreStateExt;
 use crate::transaction::deadlock;
@@ -77,6 +79,8 @@ type ColocationGroup<'a> = (&'a str, &'a Vec<Arc<str>>, Vec<u32>);
 enum Step {
     /// Continue a move that is in progress.
     Move(Vec<Arc<Table>>),
+    /// Return the rows of a cancelled move.
+    Return(Vec<Arc<Table>>),
     /// Start a move to these replica sets, with these shares.
     Begin(Vec<Arc<Table>>, Vec<Arc<str>>, BucketMap),
     /// Split the buckets, which gives these shares and moves no row.
@@ -106,6 +110,7 @@ impl Step {
     fn tables(&self) -> &[Arc<Table>] {
         match self {
             Self::Move(tables) | Self::Begin(tables, ..) | Self::Split(tables, _) | Self::Leave(tables, _) => tables,
+            Self::Return(tables) => tables,
             Self::DelegateKeys(tables) => tables,
             Self::Shard(table)
             | Self::MoveUnsharded(table, _)
@@ -177,7 +182,12 @@ impl Step {
             |table: &&Arc<Table>| tiers.iter().any(|tier| default_shards::is_due(table, tier)) && !is_skipped(table);
         let whole = whole.or_else(|| catalog.tables().find(is_due).cloned().map(Self::Shard));
         let delegation = || global_references::next_to_delegate(catalog, except).map(Self::DelegateKeys);
-        groups.iter().find_map(step).or(whole).or_else(delegation)
+        match groups.iter().find_map(step).or(whole).or_else(delegation)? {
+            Self::Move(tables) if tables.iter().all(|table| cancellation::is_cancelled(table, tiers)) => {
+                Some(Self::Return(tables))
+            }
+            step => Some(step),
+        }
     }
 
     /// Returns the next step for tables that move together. If `there` is set, they adopt that table's placement on
@@ -491,6 +501,7 @@ async fn apply_rebalance_step(
     let Some(step) = Step::next(&core, &backend.catalog(), except) else { return Ok(None) };
     match step {
         Step::Move(tables) => Box::pin(bucket_move::advance(backend, &tables)).await?,
+        Step::Return(tables) => Box::pin(bucket_move::retreat(backend, &tables)).await?,
         Step::Split(tables, shares) => {
             lock_tables_for_rebalance(backend, &tables).await?;
             let split = BucketPlacement::at_rest(shares);
@@ -508,6 +519,12 @@ async fn apply_rebalance_step(
         }
         Step::Leave(tables, left) => {
             let mut replica_sets = tables[0].clusters.clone();
+            debug_assert!(
+                tables.iter().flat_map(|table| &table.spread).all(|spread| {
+                    spread.moving.is_none() && spread.shares.ranges().all(|(_, owner)| owner != left)
+                }),
+                "a replica set drops a table only if it has none of its buckets"
+            );
             let leaves = vec![replica_sets.remove(left)];
             wait_for_snapshot_readers(&core, database, &tables, &leaves[0], SNAPSHOT_WAIT).await?;
             let is_confirmed = confirm_empty(backend, &tables, &leaves[0]).await?;

@@ -9,7 +9,7 @@
 //! | other scans | all of the table's move |
 //!
 //! A lock belongs to the participant on the source, so the transaction cannot lose it and still commit work there. A
-//! key that has reached its destination stays there, and needs no lock.
+//! key that has reached its destination stays there for as long as the table is locked, and needs no other lock.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -146,11 +146,16 @@ async fn lock(
     for set in sets {
         let [newest, visible]: [CursorRow; 2] = send(backend, set, cursor, CursorRequest::Share, deadline).await?;
         let visible = if fault!(LookAtOldPlaces) { &newest } else { &visible };
+        if visible.position()? > newest.position()? {
+            // The move was cancelled, and this snapshot lacks the rows that have returned.
+            return Err(moved_since_snapshot(table));
+        }
         locked = LockedCursor {
             newest: locked.newest.max(newest.position()?),
             visible: locked.visible.min(visible.position()?),
         };
     }
+    debug_assert!(locked.visible <= locked.newest, "at least one replica set has reported the cursor");
     backend.remote_state.get_mut().cursors.0.insert(cursor, locked);
     Ok(())
 }

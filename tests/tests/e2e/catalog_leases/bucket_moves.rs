@@ -64,6 +64,52 @@ fn status_names_the_remedy_for_a_full_and_for_an_expelled_destination() {
     assert_complete(&mut admin);
 }
 
+#[track_caller]
+fn until_balanced(client: &mut Client, shares: &str) {
+    let query = "select buckets from cairn_share where tablename = 'account' and not exists \
+                 (select from cairn_share where state <> 'balanced') order by replicaset";
+    eventually(120, shares, || client.query(query).is_ok_and(|found| found.text() == shares));
+}
+
+#[test]
+fn a_cancelled_move_returns_its_rows() {
+    let mut cluster = Cluster::with_coordinators(1, 2);
+    let mut admin = cluster.connect(0);
+    admin.ok(SCHEMA);
+    admin.ok(FILL);
+    let cancel = |cluster: &Cluster, tier: &[&str]| cluster.command(&[&["cancel-rebalancing"], tier].concat());
+    assert!(cancel(&cluster, &[]).expect("nothing is due").contains("No buckets are moving"));
+    assert!(cancel(&cluster, &["warm"]).expect_err("no such tier").contains("tier \"warm\" has no replica sets"));
+
+    // Before the move can begin.
+    admin.ok("begin isolation level read committed; lock table account in share mode");
+    cluster.command(&["weight", "hot/2", "3"]).expect("the replica set exists");
+    assert!(cancel(&cluster, &["hot"]).expect("a move is due").contains("hot/1=1, hot/2=1"));
+    admin.ok("commit");
+    until_balanced(&mut admin, "1500;1500");
+
+    // Part of the way to a new replica set, with a crash of the catalog leader afterwards.
+    cluster.add_hot();
+    stop_midway(&mut admin);
+    let answer = cluster.ask(1, &["cancel-rebalancing"]).expect("a shard redirects the command");
+    assert!(answer.contains("hot/1=1, hot/2=1, hot/3=0"), "{answer}");
+    let wanted = "select buckets, buckets_wanted from cairn_share where tablename = 'account' order by replicaset";
+    assert_eq!(admin.ok(wanted).text(), "1500,1500;1500,1500;0,0");
+    cluster.instances[0].kill();
+    cluster.instances[0].restart().expect("the instance restarts");
+    let mut admin = cluster.connect(0);
+    let transfers = Transfers::start(&cluster);
+    until_balanced(&mut admin, "1500;1500");
+    transfers.go_on();
+    transfers.check(&mut admin, &["40001", "40P01"]);
+    assert_complete(&mut admin);
+    assert_eq!(admin.ok("check table account").text(), "");
+
+    admin.ok("begin isolation level read committed; lock table account in share mode");
+    cluster.command(&["expel", "hot_2_1"]).expect("hot/1 can take its rows");
+    assert!(cancel(&cluster, &[]).expect_err("hot/2 must be emptied").contains("\"hot/2\" is expelled"));
+}
+
 #[test]
 fn a_greater_bucket_count_splits_buckets_without_moving_rows() {
     let mut cluster = Cluster::with_coordinators(1, 2);
