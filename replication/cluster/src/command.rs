@@ -4,7 +4,7 @@ use cairn_config::Config;
 
 use crate::Error;
 use crate::credentials::Credentials;
-use crate::handshake::{Answer, Request, Service, TierRequest, Transfer};
+use crate::handshake::{Answer, Request, TierRequest, Transfer};
 use crate::leader_lookup::ask;
 use crate::status::{Health, Status, probe};
 
@@ -54,7 +54,8 @@ pub fn command(config: &Config, peer: &str, command: &Command) -> Result<String,
 
 /// Cancels the rebalancing of one tier or of all, and returns the text to print.
 pub fn cancel_rebalancing(config: &Config, peer: &str, tier: Option<String>) -> Result<String, Error> {
-    let credentials = Credentials { service: Some(Service::CancelRebalancing(tier)), ..Credentials::read(config)? };
+    let service = Some(crate::handshake::Service::CancelRebalancing(tier));
+    let credentials = Credentials { service, ..Credentials::read(config)? };
     match block_on(ask(peer, &credentials, || Request::LocalStatus))?.1 {
         Answer::Done(text) => Ok(text),
         _ => Err(Error::Refused("cannot cancel rebalancing: upgrade the instances first".to_owned())),

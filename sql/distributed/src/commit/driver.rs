@@ -117,7 +117,7 @@ impl TwoPhaseCommit {
         let core = self.core.clone();
         // A resolver may find all parts prepared and commit. Only the primary can order the abort before that, so no
         // other participant may hear of it first.
-        debug_assert_eq!(*self.parts[0].replica_set, *self.shards[0], "the first participant is the primary");
+        assert_eq!(*self.parts[0].replica_set, *self.shards[0], "the first participant is the primary");
         let abort = Request::Decide { gid: self.running.gid.clone(), outcome: Outcome::Abort, durably: true };
         let reply = send_decision(&self.core, &mut self.parts[0], &abort);
         let primary = self.core.timeout(CANCEL_GRACE, reply).await.ok().flatten();
@@ -142,7 +142,7 @@ impl TwoPhaseCommit {
         client: &mut impl Client,
     ) -> Result<(), SqlError> {
         let core = self.core.clone();
-        debug_assert_eq!(self.shards[0], CATALOG_SHARD, "resolvers ask the first shard for the outcome");
+        assert_eq!(self.shards[0], CATALOG_SHARD, "resolvers ask the first shard for the outcome");
         // Waiting for a lock after any part has prepared could deadlock with a reader of the prepared rows.
         two_phase::check_deferred_constraints(backend).await?;
         // Once the catalog shard has prepared, no participant can be removed.
@@ -160,10 +160,7 @@ impl TwoPhaseCommit {
             self.deliver(Outcome::Abort, LogIndex::ZERO).await;
             return Err(ballot.into_error());
         };
-        debug_assert!(
-            matches!(outcome, Outcome::Commit(greatest) if greatest >= at.0),
-            "a part commits before it prepared"
-        );
+        assert!(matches!(outcome, Outcome::Commit(greatest) if greatest >= at.0), "a part commits before it prepared");
         // The commit point needs this record too: a next leader without it would abort the other parts.
         control::wait_durable(backend, own.wait).await?;
         timestamps::commit_wait(&core, at).await;
@@ -275,7 +272,7 @@ impl TwoPhaseCommit {
             let request =
                 Request::Decide { gid: self.running.gid.clone(), outcome, durably: outcome == Outcome::Abort };
             let replies = join_all(self.parts.iter_mut().map(|part| send_decision(&self.core, part, &request))).await;
-            debug_assert!(
+            assert!(
                 replies.iter().flatten().all(|status| rules::agrees(*status, outcome)),
                 "transaction {} has the outcome {outcome:?}, but its participants report {replies:?}",
                 self.running.gid

@@ -193,7 +193,7 @@ impl<'a> Sweep<'a> {
         let outcome = rules::final_outcome(status)?;
         let decision = decide(outcome, outcome == Outcome::Abort);
         let replies = join_all(others.iter().map(|shard| self.ask_status(shard, &decision))).await;
-        debug_assert!(
+        assert!(
             replies.iter().flatten().all(|reply| rules::agrees(*reply, outcome)),
             "transaction {gid} has the outcome {outcome:?}, but its participants report {replies:?}"
         );

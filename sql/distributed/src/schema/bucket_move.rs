@@ -133,8 +133,8 @@ pub(super) async fn begin(
     target: &BucketMap,
 ) -> Result<(), Failure> {
     let Some(old) = &tables[0].spread else { return Ok(()) };
-    debug_assert!(old.moving.is_none(), "a new target would misplace the rows that have moved");
-    debug_assert!(names.starts_with(&tables[0].clusters), "the old shares refer to positions in the list");
+    assert!(old.moving.is_none(), "a new target would misplace the rows that have moved");
+    assert!(names.starts_with(&tables[0].clusters), "the old shares refer to positions in the list");
     debug_assert!(move_together(tables));
     let moving = |id: Option<u64>| BucketPlacement { moving: Some(BucketMove::begin(target, id)), ..old.clone() };
     let (core, sources) = (backend.core.clone(), sources_of(&moving(None), names));
@@ -380,7 +380,7 @@ impl Round<'_> {
             blockers.extend(waits.into_iter().filter(|own| own.process == process).flat_map(|own| own.blockers));
             return Err(SqlError::new(SqlState::LOCK_NOT_AVAILABLE, "open transactions use the rows"));
         }
-        debug_assert_eq!(rows.len(), source.sets.len(), "a client may hold the cursor on any of these replica sets");
+        assert_eq!(rows.len(), source.sets.len(), "a client may hold the cursor on any of these replica sets");
         rows[0].clone().filter(|_| rows.iter().all(|row| *row == rows[0])).ok_or_else(|| {
             SqlError::new(SqlState::DATA_CORRUPTED, "their cursors differ; restore all replica sets from one backup")
         })

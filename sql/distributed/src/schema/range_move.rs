@@ -68,7 +68,7 @@ pub(super) async fn move_next_range(
         }
     }
     let position = upto.as_ref().map_or(Position::End, |(key, _)| Position::Upto(key.clone()));
-    debug_assert!(position > Position::Upto(from.to_vec()), "a step must advance its position");
+    assert!(position > Position::Upto(from.to_vec()), "a step must advance its position");
     let mut counts = Vec::new();
     for table in with_rows(tables) {
         let moved =
@@ -165,7 +165,7 @@ async fn extract_moving_rows(
             deletes.push(SetStatement { set: set.clone(), text, values });
         }
     }
-    debug_assert!(table.move_id().is_none(), "a step routes by its own position, and not by the stored cursors");
+    assert!(table.move_id().is_none(), "a step routes by its own position, and not by the stored cursors");
     let _moving = MovingRows::begin(&backend.activity);
     let deleted = run_in_parallel(backend, &deletes, &types_of(table, &all)).await?;
     Ok((deleted.into_iter().flatten().collect(), scanned))

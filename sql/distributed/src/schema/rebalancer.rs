@@ -519,7 +519,7 @@ async fn apply_rebalance_step(
         }
         Step::Leave(tables, left) => {
             let mut replica_sets = tables[0].clusters.clone();
-            debug_assert!(
+            assert!(
                 tables.iter().flat_map(|table| &table.spread).all(|spread| {
                     spread.moving.is_none() && spread.shares.ranges().all(|(_, owner)| owner != left)
                 }),

@@ -78,7 +78,7 @@ async fn commit_participants(
         if !parts.is_empty() && !only_reads {
             wait_for_catalog_log(backend, deadline).await?;
         }
-        debug_assert!(only_reads || parts.len() <= 1, "several writers cannot commit atomically in one phase");
+        assert!(only_reads || parts.len() <= 1, "several writers cannot commit atomically in one phase");
         for mut part in parts {
             let done = match only_reads {
                 true => deadlock::commit_readers(backend, std::slice::from_mut(&mut part), deadline).await,
@@ -102,8 +102,8 @@ async fn commit_in_two_phases(
     checks_reads: bool,
     client: &mut impl Client,
 ) -> Result<(), SqlError> {
-    debug_assert!(!backend.defers_durability, "participants may learn only of a durable decision");
-    debug_assert!(!backend.remote_state.get().lost_participant, "the writes of a lost participant would be missing");
+    assert!(!backend.defers_durability, "participants may learn only of a durable decision");
+    assert!(!backend.remote_state.get().lost_participant, "the writes of a lost participant would be missing");
     let can_prepare = backend.core.is_coordinator() || two_phase::check_preparable(backend, true).is_ok();
     if can_prepare && backend.core.every_instance_coordinates() && has_no_catalog_part(backend, checks_reads) {
         // The data shards commit on their own, so they could outlive a catalog commit that this transaction has read.

@@ -54,8 +54,8 @@ impl DetachedTransaction {
         // The snapshot is exported first, because taking the participants ends the state that holds it.
         let (snapshot, expected) = (export_snapshot(backend), count_participants(backend));
         let (distributed, participants) = take_image(&backend.core, &backend.state, backend.remote_state.get_mut());
-        debug_assert_eq!(participants.len(), expected, "the receiver expects one connection for each participant");
-        debug_assert_eq!(count_participants(backend), 0, "two coordinators could decide the same transaction");
+        assert_eq!(participants.len(), expected, "the receiver expects one connection for each participant");
+        assert_eq!(count_participants(backend), 0, "two coordinators could decide the same transaction");
         let (participants, sessions) = participants.into_iter().map(|(image, remote)| (image, remote.detach())).unzip();
         (Self { local: MovingTransaction::take(backend), snapshot, distributed, participants }, sessions)
     }

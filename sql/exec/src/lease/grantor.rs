@@ -253,7 +253,7 @@ fn revoke_caches_future(backend: &Backend) -> BoxFuture<'_, Result<Revocation, S
             let revocation = Revocation(backend.core.clone());
             // A holder that has not seen the revocation would bind statements to the old schema after the commit.
             wait_for_holders(&backend.core).await;
-            debug_assert!(backend.core.grantor.is_revoked.get(), "the caches were published during a schema change");
+            assert!(backend.core.grantor.is_revoked.get(), "the caches were published during a schema change");
             revocation
         };
         within_lock_timeout(backend, backend.statement_deadline(), revoke).await
@@ -272,7 +272,7 @@ pub(crate) struct ClosedTable(Rc<Core>, TableId);
 
 impl ClosedTable {
     pub(crate) fn record_grant(&self, mode: TableLockMode) {
-        debug_assert!(self.0.grantor.is_closed(self.1), "coordinators could still lock the table without asking");
+        assert!(self.0.grantor.is_closed(self.1), "coordinators could still lock the table without asking");
         self.0.grantor.fences.raise(self.1, mode, self.0.grantor.version());
     }
 }

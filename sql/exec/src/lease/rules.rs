@@ -77,7 +77,7 @@ impl Ledger {
 
     /// Records that a holder has applied a version.
     pub(super) fn acknowledge(&mut self, holder: &str, version: u64) {
-        debug_assert!(version <= self.version, "a change would not wait for a holder that seems to be ahead of it");
+        assert!(version <= self.version, "a change would not wait for a holder that seems to be ahead of it");
         if let Some(lease) = self.leases.get_mut(holder) {
             lease.acknowledged = version;
         }
