@@ -16,7 +16,7 @@ use cairn_sql_types::{SqlError, SqlState};
 
 use crate::participant::{pool, session_context};
 use crate::query::routing;
-use crate::transaction::deadlock;
+use crate::transaction::{deadlock, follower_reads};
 
 /// Returns whether a COPY has the same meaning on the replica set. Binary format may not, because it contains the
 /// OIDs of user-defined types.
@@ -67,8 +67,8 @@ pub(crate) async fn push_down_copy(
     }
     pool::with_participant(backend, set, false, deadline, async |backend, participant| {
         let (there, remote) = ([participant.remote_id()], &mut participant.remote);
-        let (from, columns, binary) =
-            deadlock::await_remote(backend, &there, deadline, remote.start_copy(&prepared.text)).await??;
+        let started = deadlock::await_remote(backend, &there, deadline, remote.start_copy(&prepared.text)).await?;
+        let (from, columns, binary) = started.map_err(|error| follower_reads::translate_error(&backend.core, error))?;
         let format = if binary { Format::Binary } else { Format::Text };
         if from {
             client.copy_out(columns, format);

@@ -21,6 +21,7 @@ use futures::future::{join, join_all};
 use crate::commit::resolver;
 use crate::participant::connection::RowBatch;
 use crate::participant::pool::Participant;
+use crate::transaction::follower_reads;
 use crate::transaction::lock_waits::{TIMEOUT, cancel_waits_on, waits_on};
 
 /// The interval between checks, equal to PostgreSQL's default `deadlock_timeout`.
@@ -41,7 +42,8 @@ pub(crate) async fn receive_batch(
     participant: &mut Participant,
     deadline: Option<Instant>,
 ) -> Result<RowBatch, SqlError> {
-    await_remote(backend, &[participant.remote_id()], deadline, participant.remote.next_batch()).await?
+    let batch = await_remote(backend, &[participant.remote_id()], deadline, participant.remote.next_batch()).await?;
+    batch.map_err(|error| follower_reads::translate_error(&backend.core, error))
 }
 
 /// Runs a command on a remote session, with deadlock detection while it waits.

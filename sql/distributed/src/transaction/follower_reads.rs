@@ -7,11 +7,13 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::core::Core;
 use cairn_sql_exec::execute::locality::rows_moved_error;
+use cairn_sql_exec::failure::serialization_failure;
 use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::time_travel::shards::{complete_on_follower, followed_changes};
-use cairn_sql_types::SqlError;
+use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::Timestamp;
 
 use crate::platform::needs_shards;
@@ -65,6 +67,22 @@ fn begin_statement_future<'a>(
         let mut tables = prepared.tables().iter().filter_map(|used| newest.table(used.table));
         if tables.all(|table| snapshot.can_read_on_followers(table)) { Ok(()) } else { Err(rows_moved_error(prepared)) }
     })
+}
+
+/// A follower locks no table on the leaders, so DDL that it has not applied yet may already have reached a shard.
+/// The shard then lacks an object that the statement was bound to, which a retry resolves.
+pub(crate) fn translate_error(core: &Core, error: SqlError) -> SqlError {
+    let missing = [
+        SqlState::UNDEFINED_TABLE,
+        SqlState::UNDEFINED_COLUMN,
+        SqlState::UNDEFINED_FUNCTION,
+        SqlState::INVALID_SCHEMA_NAME,
+    ];
+    if !core.is_read_only || core.is_reader() || !missing.contains(&error.state()) {
+        return error;
+    }
+    serialization_failure("could not serialize access because a table was altered or moved")
+        .detail(format!("A replica set reports: {}.", error.fields().message))
 }
 
 async fn take_snapshot(
