@@ -124,7 +124,7 @@ pub(crate) async fn serve_instance(replica: &Rc<Replica>, mut incoming: Incoming
 
 fn open_directory(replica: &Rc<Replica>, endpoint: Rc<Endpoint>) -> Rc<SessionDirectory> {
     let (listener, services) = (endpoint.listener().clone(), endpoint.services().clone());
-    let (lease, access) = (Lease::new(replica.clone()), replica.router.access.clone());
+    let (lease, access) = (Lease::new(&replica.roles), replica.router.access.clone());
     lease.bind_to(&listener.core);
     let leader = Box::new(ThisLeader { endpoint, access: access.clone(), lease });
     let directory = SessionDirectory::start(listener, services, leader);

@@ -25,30 +25,41 @@ const WITNESSES: usize = 4;
 /// The interval of the checks.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
 
+/// The clocks that a process can read, in microseconds.
+pub trait Clocks {
+    /// Returns by how much the system clock leads the time that the process uses.
+    fn system_lead(&self) -> i64;
+    /// Moves the time that the process uses.
+    fn shift(&self, micros: i64);
+    /// Returns by how much the system clocks of up to `witnesses` other instances lead that time.
+    fn others(&self, witnesses: usize) -> impl Future<Output = Vec<i64>>;
+}
+
 /// The state of the periodic check.
 #[derive(Default)]
-pub(crate) struct ClockGuard {
+pub struct ClockGuard {
     /// Whether the time has been compared with that of another instance since startup.
     is_compared: bool,
     lonely_checks: u32,
 }
 
 impl ClockGuard {
-    pub(crate) async fn check(&mut self, credentials: &Credentials) {
-        let step = SteadyTime::system_lead();
+    /// Moves the process's time if that is due. Call it every second.
+    pub async fn check(&mut self, clocks: &impl Clocks) {
+        let step = clocks.system_lead();
         let is_small = step.unsigned_abs() <= SMALL_STEP;
         if is_small {
             self.lonely_checks = 0;
             if step.unsigned_abs() > NOISE {
-                SteadyTime::shift(step);
+                clocks.shift(step);
             }
             if self.is_compared {
                 return;
             }
         }
-        let others = other_clocks(credentials).await;
+        let others = clocks.others(WITNESSES).await;
         // The clock may have been set again meanwhile.
-        let step = SteadyTime::system_lead();
+        let step = clocks.system_lead();
         self.is_compared |= !others.is_empty();
         self.lonely_checks = if others.is_empty() { self.lonely_checks + 1 } else { 0 };
         let shift = if self.lonely_checks > LONELY_CHECKS { Some(step) } else { agreed_shift(step, &others) };
@@ -56,7 +67,7 @@ impl ClockGuard {
             Some(shift) => {
                 let (seconds, is_system_clock) = (shift as f64 / 1e6, shift == step);
                 tracing::warn!(seconds, is_system_clock, "moved this instance's time to that of most machines");
-                SteadyTime::shift(shift);
+                clocks.shift(shift);
             }
             None if !is_small && self.lonely_checks <= 1 => {
                 tracing::debug!(seconds = step as f64 / 1e6, "ignoring a step of the system clock");
@@ -66,13 +77,25 @@ impl ClockGuard {
     }
 }
 
-/// Returns by how much the system clocks of some other instances lead this instance's time.
-async fn other_clocks(credentials: &Credentials) -> Vec<i64> {
-    let mut peers = links::peers();
-    peers.shuffle(&mut rand::rng());
-    peers.truncate(WITNESSES);
-    let reports = machines::ask(credentials, &peers, || SystemClock::new().wall_micros()).await;
-    reports.iter().filter(|answer| answer.uncertainty < AGREEMENT / 4).map(|answer| answer.clock_lead).collect()
+/// The clocks of the operating systems. The credentials are for asking other instances.
+pub(crate) struct SystemClocks<'a>(pub(crate) &'a Credentials);
+
+impl Clocks for SystemClocks<'_> {
+    fn system_lead(&self) -> i64 {
+        SteadyTime::system_lead()
+    }
+
+    fn shift(&self, micros: i64) {
+        SteadyTime::shift(micros);
+    }
+
+    async fn others(&self, witnesses: usize) -> Vec<i64> {
+        let mut peers = links::peers();
+        peers.shuffle(&mut rand::rng());
+        peers.truncate(witnesses);
+        let reports = machines::ask(self.0, &peers, || SystemClock::new().wall_micros()).await;
+        reports.iter().filter(|answer| answer.uncertainty < AGREEMENT / 4).map(|answer| answer.clock_lead).collect()
+    }
 }
 
 /// Returns the shift to the time on which most system clocks agree, if any is due. `own` and `others` are the leads

@@ -3,19 +3,20 @@
 //! same way, without a read port.
 
 use std::cell::{Cell, RefCell};
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use cairn_sql_session::{Core, LocalFuture};
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_sql_wire::{CancelRegistry, LeaderLease, Stream};
 use cairn_txn::Shard;
-use tokio::time::Instant;
 
 use crate::Error;
 use crate::endpoint::Endpoint;
 use crate::handshake::{Answer, Incoming};
+use crate::lease::POLL_INTERVAL;
 use crate::replica::Replica;
+use crate::roles::Roles;
 
 /// How long a result waits for this instance to catch up before the connection is closed.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(10);
@@ -64,7 +65,7 @@ impl Freshness {
         }
     }
 
-    fn age(&self, now: u64) -> Duration {
+    pub(crate) fn age(&self, now: u64) -> Duration {
         Duration::from_nanos(now.saturating_sub(self.since.get()))
     }
 }
@@ -87,10 +88,9 @@ impl ReadEndpoint {
     }
 
     /// Starts to accept read-only sessions on `core`.
-    pub(crate) fn open(&self, replica: &Rc<Replica>, core: Rc<Core>) -> Result<(), Error> {
+    pub(crate) fn open(&self, replica: &Rc<Replica>, core: Rc<Core>, recent: Rc<dyn LeaderLease>) -> Result<(), Error> {
         let config = replica.config();
         let cancels = CancelRegistry::new(config.pg_connections_max);
-        let recent = Rc::new(Recent { replica: replica.clone(), core: core.clone() });
         let endpoint = replica.node.follower_endpoint(core, cancels.clone(), recent, replica.access());
         let endpoint = endpoint.map_err(Error::Node)?;
         *self.participants.borrow_mut() = Some(endpoint.for_participants());
@@ -124,36 +124,48 @@ pub(crate) async fn serve_participant(replica: &Rc<Replica>, set: &str, mut inco
 }
 
 fn is_recent(replica: &Replica) -> bool {
-    replica.freshness.age(replica.now()) <= replica.config().pg_read_age_max
+    replica.roles.is_recent(replica.config().pg_read_age_max)
 }
 
 /// The staleness check that a read-only session passes before it sends a result.
 #[derive(Clone)]
-struct Recent {
-    replica: Rc<Replica>,
-    core: Rc<Core>,
+pub(crate) struct Recent {
+    roles: Weak<Roles>,
+    core: Weak<Core>,
+    age_max: Duration,
+}
+
+impl Recent {
+    pub(crate) fn new(roles: &Rc<Roles>, core: &Rc<Core>, age_max: Duration) -> Self {
+        Self { roles: Rc::downgrade(roles), core: Rc::downgrade(core), age_max }
+    }
+
+    fn now(&self) -> Duration {
+        Duration::from_nanos(self.roles.upgrade().map_or(0, |roles| roles.now()))
+    }
 }
 
 impl std::fmt::Debug for Recent {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Recent").field("freshness", &self.replica.freshness).finish_non_exhaustive()
+        f.debug_struct("Recent").field("age_max", &self.age_max).finish_non_exhaustive()
     }
 }
 
 impl LeaderLease for Recent {
     fn holds(&self) -> bool {
-        !self.is_over() && is_recent(&self.replica)
+        !self.is_over() && self.roles.upgrade().is_some_and(|roles| roles.is_recent(self.age_max))
     }
 
     fn regained(&self) -> LocalFuture<bool> {
         let recent = self.clone();
         Box::pin(async move {
-            let deadline = Instant::now() + CATCH_UP_WAIT;
-            while !recent.is_over() && Instant::now() < deadline {
+            let deadline = recent.now() + CATCH_UP_WAIT;
+            while !recent.is_over() && recent.now() < deadline {
                 if recent.holds() {
                     return true;
                 }
-                tokio::time::sleep(Duration::from_millis(5)).await;
+                let Some(pause) = recent.roles.upgrade().map(|roles| roles.sleep(POLL_INTERVAL)) else { break };
+                pause.await;
             }
             false
         })
@@ -168,7 +180,7 @@ impl LeaderLease for Recent {
     }
 
     fn is_over(&self) -> bool {
-        !self.replica.is_read_through(&self.core)
+        self.roles.upgrade().is_none_or(|roles| !roles.is_read_through(&self.core))
     }
 }
 

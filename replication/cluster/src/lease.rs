@@ -14,20 +14,23 @@ use cairn_sql_session::{Core, LocalFuture, PeerConnection};
 use cairn_sql_wire::LeaderLease;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::replica::Replica;
+use crate::roles::Roles;
+
+/// The interval at which a blocked response checks a lease.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The lease of one core. It ends permanently when that core stops leading.
 #[derive(Clone)]
 pub struct Lease {
-    replica: Rc<Replica>,
+    roles: Weak<Roles>,
     /// Set later, because the core's services need the lease before the core exists.
     core: Rc<OnceCell<Weak<Core>>>,
 }
 
 impl Lease {
     /// Creates a lease that does not hold until [`Self::bind_to`] is called.
-    pub(crate) fn new(replica: Rc<Replica>) -> Self {
-        Self { replica, core: Rc::default() }
+    pub(crate) fn new(roles: &Rc<Roles>) -> Self {
+        Self { roles: Rc::downgrade(roles), core: Rc::default() }
     }
 
     /// Assigns the lease to `core`.
@@ -49,7 +52,7 @@ impl std::fmt::Debug for Lease {
 
 impl LeaderLease for Lease {
     fn holds(&self) -> bool {
-        !self.is_over() && self.replica.has_lease()
+        !self.is_over() && self.roles.upgrade().is_some_and(|roles| roles.has_lease())
     }
 
     fn regained(&self) -> LocalFuture<bool> {
@@ -59,14 +62,15 @@ impl LeaderLease for Lease {
                 if lease.holds() {
                     return true;
                 }
-                tokio::time::sleep(Duration::from_millis(5)).await;
+                let Some(pause) = lease.roles.upgrade().map(|roles| roles.sleep(POLL_INTERVAL)) else { break };
+                pause.await;
             }
             false
         })
     }
 
     fn is_over(&self) -> bool {
-        let both = self.replica.core().zip(self.core.get());
+        let both = self.roles.upgrade().and_then(|roles| roles.core()).zip(self.core.get());
         both.is_none_or(|(leading, own)| Rc::as_ptr(&leading) != own.as_ptr())
     }
 }

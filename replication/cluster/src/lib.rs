@@ -29,9 +29,9 @@
 //! ## Reading order
 //!
 //! 1. Startup: `member`, `bootstrap`, `directory`, `node`.
-//! 2. Connections between instances: `links`, `frames`, `handshake`, `version`, `credentials` (with `secret`, `tls` and
-//!    `certificates`), `transport`, `peer_listener`, `leader_lookup`.
-//! 3. Replication: `replica`, `lease`, `deposed`, `snapshot`, `follower_reads`, `vitals`, `clock_guard`.
+//! 2. Connections between instances: `link_monitor`, `links`, `frames`, `handshake`, `version`, `credentials` (with
+//!    `secret`, `tls` and `certificates`), `transport`, `peer_listener`, `leader_lookup`.
+//! 3. Replication: `roles`, `replica`, `lease`, `deposed`, `snapshot`, `follower_reads`, `vitals`, `clock_guard`.
 //! 4. Clients: `router`, `endpoint`, `accepted`, `forwarded`, `access`, `access_sync`. A standalone server also uses
 //!    `endpoint`, `access` and `remote`.
 //! 5. Tiers: `placement`, `remote`, `connector`, `watched`, `gateway`, `catalog_lease`, `hosted`.
@@ -67,6 +67,7 @@ pub mod hosted;
 mod hosted_arbiter;
 mod leader_lookup;
 mod lease;
+mod link_monitor;
 mod links;
 mod load_reports;
 mod member;
@@ -79,6 +80,7 @@ mod query_workers;
 mod recover;
 mod remote;
 mod replica;
+mod roles;
 mod router;
 mod secret;
 pub mod snapshot;
@@ -95,6 +97,8 @@ mod watched;
 #[doc(hidden)]
 pub use accepted::accept_clients;
 pub use access::AccessControl;
+#[doc(hidden)]
+pub use clock_guard::{ClockGuard, Clocks};
 pub use command::{Command, StatusReport, WARNING, block_on, command, is_uuid, status_report};
 #[doc(hidden)]
 pub use command::{cancel_rebalancing, recovery_plan};
@@ -107,6 +111,8 @@ pub use gateway::serve_tier_clients;
 pub use leader_lookup::ask;
 pub use lease::{Guarded, Lease, SharedLease};
 #[doc(hidden)]
+pub use link_monitor::{Hop, LinkTable, Links, Network};
+#[doc(hidden)]
 pub use load_reports::report_load;
 pub use member::{Membership, RestartNeeded, Running};
 pub use node::{Leading, LocalNode, LocalStorage};
@@ -116,6 +122,8 @@ pub use query_workers::dial_query_worker;
 pub use recover::{recover, wall_time};
 pub use remote::RemoteSets;
 pub use replica::{Recovered, Replica, ReplicaParts};
+#[doc(hidden)]
+pub use roles::{RoleHost, Roles};
 #[doc(hidden)]
 pub use status::notes::report_failure;
 pub use status::{Health, Instance, Status};

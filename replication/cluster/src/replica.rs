@@ -1,45 +1,34 @@
-//! The local replica: a Raft group member whose shard either follows or leads.
-//!
-//! ```text
-//!                    elected, and its first entry is applied
-//!   Follower(shard) -----------------------------------------> Leader(core)
-//!        ^                                                         |
-//!        +---- appliers have drained ---- Between <---- deposed ---+
-//! ```
-//!
-//! Engines contain only committed entries. A deposed leader therefore terminates its sessions, discards its shard, and
-//! opens a new one over the same engines. Nothing is rolled back.
-
-mod transfer;
+//! The local replica: a Raft group member with its WAL, transport and endpoints. `roles` decides whether its shard
+//! follows or leads.
 
 use std::cell::{Cell, RefCell};
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cairn_base::seam::{Clock, SystemClock};
+use cairn_base::LogPlace;
+use cairn_base::seam::SystemClock;
 use cairn_config::Config;
 use cairn_engine_api::Persisted;
 use cairn_raft::governor::Step;
-use cairn_raft::{Base, Group, Member, StepDown};
-use cairn_replica::{ApplyError, Change, Committed, GroupJournal, Large, Leadership, Proposals, Role};
-
-use cairn_sql_session::{AuditLog, Core, ReplicaSetOverview, Termination};
-use cairn_sql_wire::{CancelRegistry, ClientAddress, Stream};
+use cairn_raft::{Base, Group, Journal, Member, RecordKind};
+use cairn_replica::{GroupJournal, Proposals};
+use cairn_sql_session::{AuditLog, Core, LocalFuture, ReplicaSetOverview};
+use cairn_sql_wire::{CancelRegistry, ClientAddress, LeaderLease, Stream};
 use cairn_storage::{Log, LogNote, Noted, Registered};
-use cairn_txn::record::RecordError;
-use cairn_txn::{LogIndex, NoApplier, ReplicatedRecord, Shard, ShardConfig};
+use cairn_txn::{CommitLog, LogIndex, Shard};
 use cairn_wal::{Wal, WalError};
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::Notify;
 
 use crate::access::AccessControl;
 use crate::catalog_lease::{self, CatalogLease};
-use crate::deposed::Deposed;
 use crate::directory::GROUP;
-use crate::follower_reads::{FollowerShard, Freshness, ReadEndpoint};
+use crate::error::Refusal;
+use crate::follower_reads::ReadEndpoint;
 use crate::lease::{Lease, SharedLease};
 use crate::node::{Leading, LocalNode};
 use crate::remote::RemoteSets;
+use crate::roles::{RoleHost, Roles, name_of};
 use crate::router::Router;
 use crate::snapshot::Received;
 use crate::status::Status;
@@ -51,50 +40,20 @@ use crate::{Error, TICK};
 /// Ticks for which a leader retains log entries for a member that fetches a snapshot: one hour.
 pub(crate) const SNAPSHOT_TICKS: usize = 36_000;
 
-/// The role of the replica, with the owner of its shard.
-enum Stage {
-    Follower(FollowerShard),
-    Leader(Rc<Core>),
-    Between,
-}
-
 /// This instance's replica of the data.
 pub struct Replica {
     pub(crate) config: Config,
-    /// An arbiter has no engines, and passes on its leadership as soon as it can.
-    is_arbiter: bool,
     engines: Rc<Vec<Registered>>,
     log: Log,
     group: Rc<RefCell<Group>>,
-    stage: RefCell<Stage>,
-    /// Entries that are committed but not applied yet.
-    committed: RefCell<Committed>,
-    /// The result of a large commit record that a background thread is decoding.
-    reading: RefCell<Option<oneshot::Receiver<Result<ReplicatedRecord, RecordError>>>>,
-    leadership: RefCell<Leadership>,
-    /// The term in which this instance last started to serve as leader.
-    serving_term: Cell<u64>,
-    /// A leadership transfer is in progress. The instance does not start to serve clients meanwhile.
-    is_transferring: Cell<bool>,
-    /// The instance is shutting down, and never serves clients again.
-    is_stopping: Cell<bool>,
-    /// The cores of past terms whose sessions wait for commit outcomes.
-    pub(crate) deposed: Deposed,
-    /// The last durable commit when this instance stepped down. The next shard starts from it.
-    stepped_down_at: Cell<Persisted>,
-    /// Incremented whenever a new shard replaces that of a deposed leader.
-    shard_number: Cell<u64>,
+    pub(crate) roles: Rc<Roles>,
     /// The leader no longer has the entries that this instance lacks.
     snapshot_wanted: Cell<bool>,
-    /// The staleness of a follower's data.
-    pub(crate) freshness: Freshness,
     /// The endpoint for follower reads.
     pub(crate) read_endpoint: ReadEndpoint,
     pub(crate) transport: Transport,
     pub(crate) router: Rc<Router>,
-    clock: Rc<dyn Clock>,
     pub(crate) node: Rc<dyn LocalNode>,
-    pub(crate) cancels: CancelRegistry,
     kick: Rc<Notify>,
     note: LogNote,
     pub(crate) tiers: Rc<RemoteSets>,
@@ -140,34 +99,19 @@ pub struct Recovered {
 impl Replica {
     pub(crate) fn new(parts: ReplicaParts, transport: Transport, router: Rc<Router>, note: LogNote) -> Rc<Self> {
         let ReplicaParts { config, node, engines, log, kick, recovered, clock, cancels, remote: tiers } = parts;
-        let is_arbiter = recovered.group.is_arbiter();
         let group = Rc::new(RefCell::new(recovered.group));
         let shard = node.open_shard(Box::new(Proposals { group: group.clone(), log: log.clone() }), recovered.applied);
-        let committed = RefCell::new(Committed::behind(shard.durable_point().index));
-        Rc::new(Self {
+        Rc::new_cyclic(|own: &Weak<Self>| Self {
             config,
-            is_arbiter,
             engines,
             log,
+            roles: Roles::new(own.clone(), group.clone(), shard, Rc::new(clock), cancels),
             group,
-            stage: RefCell::new(Stage::Follower(FollowerShard::Bare(Box::new(shard)))),
-            freshness: Freshness::default(),
             read_endpoint: ReadEndpoint::default(),
-            committed,
-            reading: RefCell::default(),
-            leadership: RefCell::default(),
-            serving_term: Cell::default(),
-            is_transferring: Cell::new(false),
-            is_stopping: Cell::new(false),
-            deposed: Deposed::default(),
-            stepped_down_at: Cell::default(),
-            shard_number: Cell::default(),
             snapshot_wanted: Cell::new(false),
             transport,
             router,
-            clock: Rc::new(clock),
             node,
-            cancels,
             kick,
             note,
             tiers,
@@ -195,26 +139,17 @@ impl Replica {
 
     /// Returns the primary core while this instance serves as leader.
     pub fn core(&self) -> Option<Rc<Core>> {
-        match &*self.stage.borrow() {
-            Stage::Leader(core) => Some(core.clone()),
-            _ => None,
-        }
+        self.roles.core()
     }
 
     /// Identifies the shard that [`Self::with_shard`] uses. The number changes after this instance steps down.
     pub(crate) fn shard_number(&self) -> u64 {
-        self.shard_number.get()
+        self.roles.shard_number()
     }
 
     /// Runs `work` on the current shard. Returns `None` during a change of role, when there is no shard.
     pub fn with_shard<T>(&self, work: impl FnOnce(&mut Shard) -> T) -> Option<T> {
-        match self.core() {
-            Some(core) => Some(core.with_shard(work)),
-            None => match &mut *self.stage.borrow_mut() {
-                Stage::Follower(followed) => Some(followed.with(work)),
-                _ => None,
-            },
-        }
+        self.roles.with_shard(work)
     }
 
     /// Serves a PostgreSQL client, or forwards it to the instance that does.
@@ -303,17 +238,8 @@ impl Replica {
 
     /// Passes received Raft messages to the group.
     pub fn receive(&self, packet: Packet) {
-        let mut group = self.group.borrow_mut();
-        for message in packet.messages {
-            if !group.step(message) {
-                tracing::debug!(member = packet.from, "ignored an invalid Raft message");
-            }
-        }
-        group.answered(packet.from, packet.heeded);
-        if group.leader() == Some(packet.from) {
+        if self.roles.receive(packet.from, packet.messages, packet.heeded, packet.committed) {
             self.transport.heed(packet.from, packet.sent);
-            self.freshness.record_leader_commit(packet.committed, self.now());
-            self.freshness.record_applied(self.committed.borrow().applied());
         }
     }
 
@@ -342,181 +268,41 @@ impl Replica {
             if let Some((member, first)) = turn.behind {
                 self.transport.send_behind(member, first);
             }
-            let idle = synced.is_none() && turn.committed.is_empty();
-            // A deposed leader must step down before it applies entries, which may be those of the next leader.
-            let replaced = self.change_stage()?;
-            self.deposed.resolve(&turn.committed);
-            self.committed.borrow_mut().add(turn.committed);
-            let changed = self.apply()? | self.change_stage()? | replaced;
+            let (idle, applied) = (synced.is_none() && turn.committed.is_empty(), self.roles.applied());
+            let changed = self.roles.advance(turn.committed)?;
+            let group = self.group.borrow();
+            if self.roles.applied() > applied {
+                self.transport.follow(group.members().present());
+            }
+            let leader = group.leader().and_then(|leader| group.members().get(leader));
+            self.router.set_leader(leader.filter(|leader| leader.id != group.id()).map(|leader| leader.peer.clone()));
             if idle && !changed {
                 return Ok(());
             }
         }
     }
 
-    /// Applies committed entries, and returns whether there were any.
-    fn apply(&self) -> Result<bool, Error> {
-        let applied = || self.committed.borrow().applied();
-        let before = applied();
-        self.finish_reading()?;
-        if !self.committed.borrow().is_done() {
-            self.give_to_shard()?;
-        }
-        let changed = applied() > before;
-        if changed {
-            self.transport.follow(self.group.borrow().members().present());
-            self.refresh_readers()?;
-        }
-        Ok(changed)
+    /// See [`Roles::transfer_leadership`].
+    pub(crate) async fn transfer_leadership(&self, target: Option<u64>) -> Result<u64, Refusal> {
+        self.roles.transfer_leadership(target).await
     }
 
-    fn give_to_shard(&self) -> Result<(), Error> {
-        let mut committed = self.committed.borrow_mut();
-        let mut apply = |role: Role<'_>| committed.apply(&mut self.group.borrow_mut(), &mut self.journal(), role);
-        let large = match &mut *self.stage.borrow_mut() {
-            Stage::Follower(followed) if self.is_arbiter => followed.with(|shard| apply(Role::Arbiter(shard))),
-            Stage::Follower(followed) => followed.with(|shard| apply(Role::Follower(shard))),
-            Stage::Leader(core) => core.with_shard(|shard| apply(Role::Leader(shard))),
-            Stage::Between => apply(Role::Between),
-        };
-        if let Some(large) = large? {
-            self.begin_reading(large);
-        }
-        Ok(())
-    }
-
-    /// Starts to decode a large commit record on a background thread.
-    fn begin_reading(&self, large: Large) {
-        let (sender, receiver) = oneshot::channel();
-        *self.reading.borrow_mut() = Some(receiver);
-        let kick = self.kick.clone();
-        tokio::task::spawn_local(async move {
-            let read = tokio::task::spawn_blocking(move || large.read()).await;
-            if let Ok(read) = read {
-                // The instance may have stopped meanwhile.
-                let _ = sender.send(read);
-            }
-            kick.notify_one();
-        });
-    }
-
-    /// Applies the large commit record if its decoding has finished.
-    fn finish_reading(&self) -> Result<(), Error> {
-        let mut reading = self.reading.borrow_mut();
-        let Some(receiver) = reading.as_mut() else { return Ok(()) };
-        // Only followers decode in the background, and the role does not change until that is done.
-        let Stage::Follower(followed) = &mut *self.stage.borrow_mut() else { return Ok(()) };
-        let record = match receiver.try_recv() {
-            Ok(record) => record,
-            Err(oneshot::error::TryRecvError::Empty) => return Ok(()),
-            Err(oneshot::error::TryRecvError::Closed) => {
-                return Err(Error::failed("cannot decode a large commit record", "the decoding thread exited"));
-            }
-        };
-        *reading = None;
-        let mut committed = self.committed.borrow_mut();
-        let done: Result<(), ApplyError<WalError>> =
-            followed.with(|shard| committed.apply_parsed(&mut self.group.borrow_mut(), shard, record));
-        done.map_err(Error::from)
-    }
-
-    /// Starts or stops leading if the Raft state requires it. Returns whether the role has changed.
-    fn change_stage(self: &Rc<Self>) -> Result<bool, Error> {
-        let stage = match &*self.stage.borrow() {
-            Stage::Follower(_) if self.is_arbiter => cairn_replica::Stage::Arbiter,
-            Stage::Follower(_) => cairn_replica::Stage::Follower,
-            Stage::Leader(_) => cairn_replica::Stage::Leader,
-            Stage::Between => cairn_replica::Stage::Between,
-        };
-        let change = {
-            let group = self.group.borrow();
-            let leader = group.leader().and_then(|leader| group.members().get(leader));
-            self.router.set_leader(leader.filter(|leader| leader.id != group.id()).map(|leader| leader.peer.clone()));
-            self.leadership.borrow_mut().next(&group, stage, &self.committed.borrow())
-        };
-        match change {
-            Some(Change::Lead) if self.is_transferring.get() || self.is_stopping.get() => return Ok(false),
-            Some(Change::Lead) => self.lead()?,
-            Some(Change::StepDown) => {
-                let reason = step_down_reason(&mut self.group.borrow_mut());
-                self.step_down(&reason);
-            }
-            None => return Ok(false),
-        }
-        Ok(true)
-    }
-
-    /// Opens the database for writing and starts to serve clients.
-    fn lead(self: &Rc<Self>) -> Result<(), Error> {
-        let Stage::Follower(followed) = self.stage.replace(Stage::Between) else { return Ok(()) };
-        let lease = Lease::new(self.clone());
-        let leading = self.node.open_leader(self, self.without_readers(followed), &lease).map_err(Error::Node)?;
-        let Leading { core, clients, participants, shared_lease } = leading;
-        self.serving_term.set(self.group.borrow().status().term);
-        lease.bind_to(&core);
-        let replica = Rc::downgrade(self);
-        core.watch_replica_versions(Box::new(move || {
-            replica.upgrade().and_then(|own| own.versions.oldest_replica(&own.group()))
-        }));
-        catalog_lease::grant(self, &core, lease, self.serving_term.get())?;
-        self.shared_lease.replace(shared_lease);
-        crate::access_sync::maintain(self, &core);
-        self.stage.replace(Stage::Leader(core));
-        self.cancels.reopen();
-        self.router.open(Some((clients, participants)));
-        tracing::info!(term = self.group.borrow().status().term, "this instance is now the leader");
-        self.kick.notify_one();
-        Ok(())
+    /// Prepares a shutdown: transfers leadership if a follower can take it, and waits for the sessions to end.
+    pub async fn stop_serving(&self, drain: Duration) {
+        self.roles.stop_serving(drain).await;
+        self.catalog_lease.release().await;
     }
 
     /// Opens a follower's shard for read-only sessions if `instance.pg.read_listen` is set or another instance has
     /// asked for one. Does nothing until the catalog has been replicated.
     pub(crate) fn open_for_reads(self: &Rc<Self>) -> Result<(), Error> {
-        let mut stage = self.stage.borrow_mut();
         let has_port = self.config.pg_read_listen.is_some();
         if has_port && self.router.catalog_leader.borrow().is_none() {
             // A read of sharded tables asks the leader, whose addresses otherwise come with the catalog lease.
             self.tiers.primary.replace(self.group().members().present().map(|member| member.peer.clone()).collect());
         }
-        let is_wanted = has_port || self.read_endpoint.is_requested.get() && !self.is_arbiter;
-        if !is_wanted || !matches!(*stage, Stage::Follower(FollowerShard::Bare(_))) {
-            return Ok(());
-        }
-        let Stage::Follower(FollowerShard::Bare(shard)) = std::mem::replace(&mut *stage, Stage::Between) else {
-            return Ok(());
-        };
-        let followed = match self.node.open_follower(self, *shard) {
-            Ok(core) => {
-                self.read_endpoint.open(self, core.clone())?;
-                FollowerShard::Read(core)
-            }
-            Err(shard) => FollowerShard::Bare(shard),
-        };
-        *stage = Stage::Follower(followed);
-        Ok(())
-    }
-
-    /// Reloads the catalog of the read-only core after a schema change.
-    fn refresh_readers(&self) -> Result<(), Error> {
-        match &*self.stage.borrow() {
-            Stage::Follower(FollowerShard::Read(core)) => {
-                core.refresh().map_err(|error| Error::failed("cannot read the catalog", error))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    fn without_readers(&self, followed: FollowerShard) -> Shard {
-        match followed {
-            FollowerShard::Bare(shard) => *shard,
-            FollowerShard::Read(core) => {
-                self.read_endpoint.close();
-                let (engines, start) = core.with_shard(|shard| (shard.engines().clone(), shard.durable_point()));
-                let log = Box::new(Proposals { group: self.group.clone(), log: self.log.clone() });
-                let (config, applier) = (ShardConfig::default(), Box::new(NoApplier));
-                core.take_shard(Shard::new(config, engines, log, applier, self.clock.clone(), start))
-            }
-        }
+        let is_wanted = has_port || self.read_endpoint.is_requested.get();
+        if is_wanted { self.roles.open_for_reads(self.config.pg_read_age_max) } else { Ok(()) }
     }
 
     pub(crate) fn config(&self) -> &Config {
@@ -525,40 +311,17 @@ impl Replica {
 
     /// Returns the monotonic time in nanoseconds.
     pub fn now(&self) -> u64 {
-        self.clock.monotonic_nanos()
-    }
-
-    /// Returns whether `core` still serves the follower reads.
-    pub(crate) fn is_read_through(&self, core: &Rc<Core>) -> bool {
-        matches!(&*self.stage.borrow(), Stage::Follower(FollowerShard::Read(reading)) if Rc::ptr_eq(reading, core))
-    }
-
-    /// Stops serving clients. Their in-flight commits wait until the next leader's log decides them.
-    fn step_down(&self, reason: &str) {
-        let Some(core) = self.core() else { return };
-        tracing::info!(term = self.serving_term.get(), %reason, "stepped down as leader");
-        self.shared_lease.take().iter().for_each(|shared_lease| shared_lease.set(None));
-        self.router.open(None);
-        self.stage.replace(Stage::Between);
-        self.stepped_down_at.set(core.with_shard(|shard| shard.durable_point()));
-        core.with_shard(|shard| shard.poison("this instance is no longer the leader"));
-        self.cancels.terminate_all(Termination::LeaderChange);
-        self.deposed.add(core, self.serving_term.get());
+        self.roles.now()
     }
 
     /// Resumes as a follower with a new shard. The appliers must have drained.
     pub fn follow_again(&self) {
-        let start = self.stepped_down_at.get();
-        let proposals = Proposals { group: self.group.clone(), log: self.log.clone() };
-        let shard = self.node.open_shard(Box::new(proposals), start);
-        self.shard_number.set(self.shard_number.get() + 1);
-        self.stage.replace(Stage::Follower(FollowerShard::Bare(Box::new(shard))));
-        self.kick.notify_one();
+        self.roles.follow_again();
     }
 
     /// Returns whether the replica has stepped down and has no shard until [`Self::follow_again`].
     pub fn is_changing_role(&self) -> bool {
-        matches!(*self.stage.borrow(), Stage::Between)
+        self.roles.is_changing_role()
     }
 
     /// Adjusts the voters to the replication factor, updates the leader's own addresses in the membership, and lets
@@ -624,34 +387,73 @@ impl Replica {
     /// Drops the cores and endpoints, which refer back to the replica, so that all of them can be freed. The replica
     /// serves nothing afterwards.
     pub fn close(&self) {
-        self.shared_lease.take().iter().for_each(|shared_lease| shared_lease.set(None));
+        self.revoke_shared_lease();
         self.router.open(None);
         self.router.accepted.close();
         self.read_endpoint.close();
-        self.deposed.clear();
-        self.stage.replace(Stage::Between);
+        self.roles.close();
     }
 
     /// Returns whether the lease holds, which proves that no other leader has been elected.
     #[doc(hidden)]
     pub fn has_lease(&self) -> bool {
-        let now = self.clock.monotonic_nanos();
-        self.leadership.borrow_mut().may_answer(&self.group.borrow(), now, TICK.as_nanos() as u64)
+        self.roles.has_lease()
     }
 }
 
-fn name_of(group: &Group, member: u64) -> String {
-    group.members().get(member).map_or_else(|| format!("instance {member}"), |member| member.name.clone())
-}
+impl RoleHost for Replica {
+    fn sleep(&self, time: Duration) -> LocalFuture<()> {
+        Box::pin(tokio::time::sleep(time))
+    }
 
-/// Returns why this instance lost its leadership, for the server log.
-fn step_down_reason(group: &mut Group) -> String {
-    match group.take_step_down() {
-        Some(StepDown::QuorumLost { silent }) => {
-            let silent: Vec<String> = silent.into_iter().map(|member| name_of(group, member)).collect();
-            format!("quorum lost: no response from {} within the election timeout", silent.join(", "))
-        }
-        Some(StepDown::HigherTerm { member, term }) => format!("{} reported term {term}", name_of(group, member)),
-        None => "this instance was removed from the replica set".to_owned(),
+    fn kick(&self) {
+        self.kick.notify_one();
+    }
+
+    fn append(&self, kind: RecordKind, payload: &[u8]) -> Result<LogPlace, WalError> {
+        self.journal().append(kind, payload)
+    }
+
+    fn proposals(self: Rc<Self>) -> Box<dyn CommitLog> {
+        Box::new(Proposals { group: self.group.clone(), log: self.log.clone() })
+    }
+
+    fn open_shard(&self, log: Box<dyn CommitLog>, start: Persisted) -> Shard {
+        self.node.open_shard(log, start)
+    }
+
+    fn open_leader(self: Rc<Self>, shard: Shard, lease: &Lease, term: u64) -> Result<Rc<Core>, Error> {
+        let leading = self.node.open_leader(&self, shard, lease).map_err(Error::Node)?;
+        let Leading { core, clients, participants, shared_lease } = leading;
+        let replica = Rc::downgrade(&self);
+        core.watch_replica_versions(Box::new(move || {
+            replica.upgrade().and_then(|own| own.versions.oldest_replica(&own.group()))
+        }));
+        // The leases of the previous leader must be on record before the first statement can run DDL.
+        catalog_lease::grant(&self, &core, lease.clone(), term)?;
+        self.shared_lease.replace(shared_lease);
+        crate::access_sync::maintain(&self, &core);
+        self.router.open(Some((clients, participants)));
+        Ok(core)
+    }
+
+    fn refuse_sessions(&self) {
+        self.router.open(None);
+    }
+
+    fn revoke_shared_lease(&self) {
+        self.shared_lease.take().iter().for_each(|shared_lease| shared_lease.set(None));
+    }
+
+    fn open_follower(self: Rc<Self>, shard: Shard) -> Result<Rc<Core>, Box<Shard>> {
+        self.node.open_follower(&self, shard)
+    }
+
+    fn accept_readers(self: Rc<Self>, core: Rc<Core>, freshness: Rc<dyn LeaderLease>) -> Result<(), Error> {
+        self.read_endpoint.open(&self, core, freshness)
+    }
+
+    fn end_readers(&self) {
+        self.read_endpoint.close();
     }
 }

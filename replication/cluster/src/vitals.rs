@@ -10,7 +10,7 @@ use cairn_base::seam::SteadyTime;
 use cairn_sql_session::{ClusterVersion, stored_cluster_version};
 use tokio::time::sleep;
 
-use crate::clock_guard::{self, ClockGuard};
+use crate::clock_guard::{self, ClockGuard, SystemClocks};
 use crate::links::{self, host_of};
 use crate::peer_listener::PeerListener;
 use crate::replica::Replica;
@@ -124,14 +124,7 @@ async fn watch_disk(replica: Rc<Replica>) {
         if is_stalled {
             replica.last_stall.0.set(Some(Instant::now()));
         }
-        let successor = replica.group().successor_for_stalled_disk();
-        if let Some(successor) = successor {
-            tracing::warn!(to = %replica.name_of(successor), "transferring leadership because the disk has stalled");
-            if let Err(reason) = replica.transfer_leadership(Some(successor)).await {
-                tracing::warn!(%reason, "cannot transfer leadership");
-                sleep(STALL).await;
-            }
-        }
+        replica.roles.hand_over_if_disk_stalled().await;
     }
 }
 
@@ -151,13 +144,12 @@ async fn follow_version(replica: Rc<Replica>) {
 }
 
 async fn watch_machine(replica: Rc<Replica>, own_address: String) {
-    let mut clock = ClockGuard::default();
+    let (mut clock, clocks) = (ClockGuard::default(), SystemClocks(&replica.router.credentials));
     loop {
         let mut peers = BTreeSet::from_iter(known_members(&replica).iter().map(|address| host_of(address).to_owned()));
         peers.remove(&own_address);
-        links::set_peers(peers);
-        links::broken().iter().for_each(|link| links::probe(&link.to));
-        tokio::join!(clock.check(&replica.router.credentials), sleep(clock_guard::INTERVAL));
+        links::refresh(peers);
+        tokio::join!(clock.check(&clocks), sleep(clock_guard::INTERVAL));
     }
 }
 

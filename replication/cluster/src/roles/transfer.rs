@@ -1,17 +1,16 @@
-//! Leadership transfer, on request and at shutdown.
+//! Leadership transfer, on request, at shutdown and from a stalled disk.
 //!
 //! The leader terminates its sessions, stops serving, and asks a follower to start an election. New clients wait in
 //! the client router until the next leader serves them. The leader stops serving before it asks, because Raft drops
 //! proposals during a transfer, and a shard treats a dropped proposal as a failure of its log.
 
-use std::rc::Rc;
+use std::cell::{Ref, RefMut};
 use std::time::Duration;
 
+use cairn_raft::Group;
 use cairn_sql_session::Termination;
-use tokio::time::{Instant, sleep, timeout};
 
-use super::Replica;
-use crate::error::Refusal;
+use super::{Roles, name_of};
 use crate::leader_lookup::LEADER_WAIT;
 
 /// How long a transfer waits for sessions to end, which usually takes milliseconds. No client is served meanwhile. A
@@ -22,14 +21,27 @@ const TRANSFER_MAX: Duration = Duration::from_secs(3);
 /// Time after which the next follower is asked. Most need a tenth of it.
 const ATTEMPT: Duration = Duration::from_millis(100);
 const POLL: Duration = Duration::from_millis(5);
+/// The pause after a failed transfer from a stalled disk.
+const STALL_RETRY: Duration = Duration::from_secs(2);
 
-impl Replica {
+impl Roles {
+    /// Transfers leadership if this leader's disk has stalled and a follower's has not. Call it at every tick.
+    pub async fn hand_over_if_disk_stalled(&self) {
+        let Some(successor) = self.group().successor_for_stalled_disk() else { return };
+        let to = name_of(&self.group(), successor);
+        tracing::warn!(%to, "transferring leadership because the disk has stalled");
+        if let Err(reason) = self.transfer_leadership(Some(successor)).await {
+            tracing::warn!(%reason, "cannot transfer leadership");
+            self.sleep(STALL_RETRY).await;
+        }
+    }
+
     /// Transfers leadership to `target`, or to the best follower, and returns the id of the new leader. A target that
     /// cannot lead is refused before any session ends. If the target does not take over in time, this instance stands
     /// for election again.
-    pub(crate) async fn transfer_leadership(self: &Rc<Self>, target: Option<u64>) -> Result<u64, Refusal> {
+    pub async fn transfer_leadership(&self, target: Option<u64>) -> Result<u64, String> {
         let own = self.group().id();
-        let name = |member| self.name_of(member);
+        let name = |member| name_of(&self.group(), member);
         if self.is_transferring.get() || self.is_stopping.get() {
             return Err(format!("{} is already transferring leadership or shutting down", name(own)));
         }
@@ -50,7 +62,7 @@ impl Replica {
         // Does nothing if a follower has taken over.
         self.group_mut().start_new_term();
         self.is_transferring.set(false);
-        wait_until(Instant::now() + LEADER_WAIT, || self.group().leader().is_some()).await;
+        self.wait_until(self.time() + LEADER_WAIT, || self.group().leader().is_some()).await;
         let leader = self.group().leader();
         match leader {
             Some(leader) if leader != own && target.is_none_or(|target| target == leader) => Ok(leader),
@@ -60,24 +72,27 @@ impl Replica {
     }
 
     /// Prepares a shutdown: transfers leadership if a follower can take it, and waits for the sessions to end.
-    pub async fn stop_serving(&self, drain: Duration) {
-        let deadline = Instant::now() + drain;
+    pub(crate) async fn stop_serving(&self, drain: Duration) {
+        let deadline = self.time() + drain;
         self.is_stopping.set(true);
         if self.group().successor(None).is_some() {
             self.resign(None, "shutting down").await;
         } else {
-            self.router.open(None);
+            self.host().refuse_sessions();
             self.cancels.end_all();
         }
-        wait_until(deadline, || self.cancels.is_empty() && !self.is_changing_role()).await;
+        self.wait_until(deadline, || self.cancels.is_empty() && !self.is_changing_role()).await;
         self.release_sequence_reservations().await;
-        self.catalog_lease.release().await;
     }
 
     /// Lets the next leader continue the sequences without a gap, if this instance still leads.
     async fn release_sequence_reservations(&self) {
         if let Some(stored) = self.core().map(|core| core.release_sequence_reservations()) {
-            let _ = timeout(SESSIONS_END, stored).await;
+            tokio::select! {
+                biased;
+                _ = stored => {}
+                () = self.sleep(SESSIONS_END) => {}
+            }
         }
     }
 
@@ -85,22 +100,37 @@ impl Replica {
     async fn resign(&self, target: Option<u64>, reason: &str) {
         let term = self.group().status().term;
         let is_replaced = || !self.group().leads_in(term);
-        self.router.open(None);
+        self.host().refuse_sessions();
         self.cancels.terminate_all(Termination::LeaderChange);
-        wait_until(Instant::now() + SESSIONS_END, || self.cancels.is_empty()).await;
+        self.wait_until(self.time() + SESSIONS_END, || self.cancels.is_empty()).await;
         self.release_sequence_reservations().await;
+        // A follower that is asked to take over does not wait for the lease, so this core must have stopped by then.
         self.leadership.borrow_mut().give_up();
         self.step_down(reason);
-        self.kick.notify_one();
-        let deadline = Instant::now() + TRANSFER_MAX;
-        while !is_replaced() && Instant::now() < deadline && self.group_mut().transfer_leadership(target) {
-            wait_until(Instant::now() + ATTEMPT, is_replaced).await;
+        assert!(self.core().is_none(), "two leaders would serve at once");
+        self.host().kick();
+        let deadline = self.time() + TRANSFER_MAX;
+        while !is_replaced() && self.time() < deadline && self.group_mut().transfer_leadership(target) {
+            self.wait_until(self.time() + ATTEMPT, is_replaced).await;
         }
     }
-}
 
-async fn wait_until(deadline: Instant, condition: impl Fn() -> bool) {
-    while !condition() && Instant::now() < deadline {
-        sleep(POLL).await;
+    async fn wait_until(&self, deadline: Duration, condition: impl Fn() -> bool) {
+        while !condition() && self.time() < deadline {
+            self.sleep(POLL).await;
+        }
+    }
+
+    fn time(&self) -> Duration {
+        Duration::from_nanos(self.now())
+    }
+
+    fn group(&self) -> Ref<'_, Group> {
+        self.group.borrow()
+    }
+
+    fn group_mut(&self) -> RefMut<'_, Group> {
+        self.host().kick();
+        self.group.borrow_mut()
     }
 }
