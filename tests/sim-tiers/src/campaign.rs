@@ -24,6 +24,8 @@ pub struct Report {
     pub seeds_with_handover: u64,
     /// Total number of local transactions.
     pub local_transactions: u64,
+    /// Total number of audits on followers.
+    pub follower_reads: u64,
     /// Failures, by seed.
     pub failures: BTreeMap<u64, Box<Failure>>,
 }
@@ -50,6 +52,7 @@ pub fn campaign(seeds: Range<u64>, threads: usize, go_on: bool, progress: &(dyn 
                     report.seeds_with_election += u64::from(outcome.elections_during_commits > 0);
                     report.seeds_with_handover += u64::from(outcome.handovers > 0);
                     report.local_transactions += outcome.local_transactions;
+                    report.follower_reads += outcome.follower_reads;
                 }
                 Err(failure) => {
                     report.failures.insert(seed, failure);

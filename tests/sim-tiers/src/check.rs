@@ -17,7 +17,7 @@ pub async fn all(world: Rc<World>) -> Result<(), ClientError> {
     world.time.sleep(2 * world.swarm.moves + SECOND).await;
     let mut said = Vec::new();
     loop {
-        let shares = home.ask("select buckets, buckets_wanted, cluster from cairn_share").await?;
+        let shares = home.ask("select buckets, buckets_wanted, cluster, state from cairn_share").await?;
         if is_balanced(&shares) {
             break;
         }
@@ -58,7 +58,8 @@ pub async fn trace_busy_sessions(world: Rc<World>, clusters: Vec<String>) {
 /// Returns whether every replica set has its target number of buckets.
 fn is_balanced(shares: &[Vec<Option<String>>]) -> bool {
     // A replica set without buckets is about to be removed.
-    shares.iter().all(|share| share[0] == share[1] && share[0].as_deref() != Some("0"))
+    let is_final = |share: &Vec<Option<String>>| share[0] == share[1] && share[0].as_deref() != Some("0");
+    shares.iter().all(|share| is_final(share) && share[3].as_deref() == Some("balanced"))
 }
 
 /// Returns the names of all replica sets that store a table, and the primary one.

@@ -7,7 +7,7 @@ use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use cairn_cluster::{BoxError, Guarded};
+use cairn_cluster::{BoxError, Guarded, Lease};
 use cairn_sql_session::{
     CatalogSnapshot, Core, LeaseHolder, LeaseServer, LocalFuture, PeerConnection, Profile, ShardCoordinator,
 };
@@ -16,7 +16,7 @@ use cairn_sql_wire::{
     SessionDirectory, Stream, serve_accepted,
 };
 
-use crate::raft::{Lease, MEMBERS};
+use crate::raft::MEMBERS;
 use crate::server::{Environment, Server, accept};
 use crate::swarm::Coordinators;
 use crate::time::MILLI;
@@ -35,10 +35,11 @@ const RETRY: u64 = 200 * MILLI;
 /// The listener of an instance's own shard, while the instance leads it.
 pub type Leading = Rc<RefCell<Option<ListenerContext>>>;
 
-/// Returns the names of all machines of the cluster.
+/// Returns the names of all machines of the cluster, except arbiters.
 fn instances(core: &Core, world: &World) -> Vec<String> {
+    let replicas = || MEMBERS.into_iter().filter(|id| !world.swarm.is_arbiter(*id));
     let hosts = |name: &str, is_replicated| match is_replicated {
-        true => MEMBERS.map(|id| format!("{name}#{id}")).to_vec(),
+        true => Vec::from_iter(replicas().map(|id| format!("{name}#{id}"))),
         false => vec![name.to_owned()],
     };
     let mut all = hosts(COORDINATOR, world.swarm.replicates_primary);
@@ -46,14 +47,15 @@ fn instances(core: &Core, world: &World) -> Vec<String> {
     all
 }
 
-/// Starts the duties of a new leader, before it serves any client.
-pub fn lead(server: &Server, listener: &ListenerContext, lease: Option<Lease>) -> Result<(), BoxError> {
+/// Starts the duties of a new leader, before it serves any client. A replicated one has a lease and a term.
+pub fn lead(server: &Server, listener: &ListenerContext, raft: Option<(Lease, u64)>) -> Result<(), BoxError> {
     let Environment { world, host, .. } = &*server.environment;
     server.leading.replace(Some(listener.clone()));
     if server.name != COORDINATOR || world.swarm.coordinators == Coordinators::Standalone {
         return Ok(());
     }
-    let (core, term) = (listener.core.clone(), lease.as_ref().map_or_else(|| world.restarts.next(), Lease::term));
+    let (lease, term) = raft.unzip();
+    let (core, term) = (listener.core.clone(), term.unwrap_or_else(|| world.restarts.next()));
     let leases = core.lease_server(term, &instances(&core, world))?;
     let leader = Leader { environment: server.environment.clone(), core, lease, leases };
     let [participants, mut sessions] = [CATALOG_PARTICIPANTS, CATALOG_SESSIONS].map(|address| {
@@ -63,6 +65,7 @@ pub fn lead(server: &Server, listener: &ListenerContext, lease: Option<Lease>) -
     tokio::task::spawn_local(accept(
         Rc::new(ListenerContext { keeps_readers: true, ..listener.clone() }),
         participants,
+        || true,
     ));
     let directory = SessionDirectory::start(listener.clone(), LoginServices::default(), Box::new(leader.clone()));
     tokio::task::spawn_local(async move {
@@ -112,10 +115,10 @@ impl Leader {
     }
 
     async fn keep_link(self, name: String, is_member: Rc<Cell<bool>>) {
-        let (Environment { world, host, .. }, address) = (&*self.environment, format!("{name} leases"));
+        let (Environment { world, machine, .. }, address) = (&*self.environment, format!("{name} leases"));
         while !self.core.has_failed() {
             if is_member.get()
-                && let Ok(link) = world.net.connect(Some(host), &address, None).await
+                && let Ok(link) = world.net.connect(Some(machine), &address, None).await
             {
                 // A link that fails is opened again.
                 let _ = self.leases.serve(name.clone(), self.guard(link), is_member.clone()).await;
@@ -187,16 +190,21 @@ async fn serve_client(stream: Stream, listener: ListenerContext, link: Rc<Catalo
 
 impl AcceptingInstance for Server {
     fn dial_catalog_leader(&self) -> LocalFuture<io::Result<Stream>> {
-        let environment = self.environment.clone();
+        let (environment, last_hop) = (self.environment.clone(), self.last_hop.clone());
         Box::pin(async move {
-            let (pipe, _) = environment
-                .world
-                .net
-                .dial(Some(&environment.host), CATALOG_SESSIONS)
-                .await
-                .map_err(io::Error::other)?;
+            let Environment { world, machine, .. } = &*environment;
+            let (pipe, _) = world.net.dial(Some(machine), CATALOG_SESSIONS).await.map_err(io::Error::other)?;
+            last_hop.replace(world.net.hop(machine, &pipe));
             Ok(Stream::Inside(Box::new(pipe)))
         })
+    }
+
+    fn monitor_path(&self, _: &Stream) -> Option<Rc<dyn Fn() -> LocalFuture<()>>> {
+        let hop = self.last_hop.take()?;
+        Some(Rc::new(move || {
+            let hop = hop.clone();
+            Box::pin(async move { hop.until_broken().await })
+        }))
     }
 
     fn participant_listener(&self) -> Option<ListenerContext> {

@@ -1,13 +1,13 @@
 //! # cairn-sim-tiers: deterministic simulation of a sharded cluster
 //!
-//! The production code for sessions, local transactions, distributed commit, rebalancing, in-doubt resolution and Raft
-//! runs unchanged. Time, threads, connections, logs and randomness are simulated on one thread and derived from one
-//! seed.
+//! The production code for sessions, local transactions, distributed commit, rebalancing, in-doubt resolution, Raft,
+//! role changes, link probes and the clock guard runs unchanged. Time, threads, connections, logs and randomness are
+//! simulated on one thread and derived from one seed.
 //!
 //! ```text
 //!   clients ---- pipes ----> home ---- pipes ----> cold,  hot/1,  hot/2, ...
 //!
-//!   each of them:  one standalone server, or three members of a Raft group
+//!   each of them:  one standalone server, or three members of a Raft group, of which one may be an arbiter
 //!   or else:       hot/1, hot/2, ... are per-core shards in the process of home, each with a coordinator
 //! ```
 //!
@@ -22,10 +22,11 @@
 //!
 //! **Reading order.** [`swarm`] (a run's random configuration), [`run`] (the scheduler and fault injection),
 //! [`workload`] (clients and their invariants), [`check`] (final checks). They build on [`replica_set`], [`node`] (one
-//! instance), [`raft`], [`cores`] and [`server`], and those on [`thread`], [`log`], [`net`], [`pipe`] and [`time`].
+//! instance), [`raft`], [`cores`] and [`server`], and those on [`thread`], [`log`], [`machine`], [`net`], [`pipe`] and
+//! [`time`].
 //!
-//! **Not covered.** Raft snapshots and membership changes (see `cairn_sim::cluster`), follower reads, engines other
-//! than memtx, and races between cores within one poll of a task.
+//! **Not covered.** Raft snapshots and membership changes (see `cairn_sim::cluster`), engines other than memtx, and
+//! races between cores within one poll of a task.
 
 pub mod campaign;
 pub mod check;
@@ -33,6 +34,7 @@ pub mod client;
 pub mod cluster;
 pub mod cores;
 pub mod log;
+pub mod machine;
 pub mod net;
 pub mod node;
 pub mod pipe;

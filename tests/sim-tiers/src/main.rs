@@ -3,13 +3,16 @@
 //! ```text
 //!   sim-tiers run SEED [print]              runs one seed and prints the hash of its trace
 //!   sim-tiers campaign COUNT [FIRST] [on]   runs many seeds in parallel; "on" continues after a failure
+//!   sim-tiers seeds COUNT TEXT              lists the seeds below COUNT whose configuration contains the text
 //!   sim-tiers bugs [NAME...]                checks that deliberate bugs are detected (feature `deliberate-bugs`)
 //! ```
 
 use std::process::ExitCode;
 
+use cairn_base::seam::sim::SimRng;
 use cairn_sim_tiers::campaign::{alone, campaign};
 use cairn_sim_tiers::run::{Outcome, Plan};
+use cairn_sim_tiers::swarm::Swarm;
 use indicatif::{ProgressBar, ProgressStyle};
 
 #[global_allocator]
@@ -21,12 +24,15 @@ fn main() -> ExitCode {
     let done = match words.as_slice() {
         ["run", seed, rest @ ..] => seed.parse().ok().map(|seed| one(Plan { seed, print: rest.contains(&"print") })),
         ["campaign", count, rest @ ..] => many(count, rest),
+        ["seeds", count, text] => count.parse().ok().map(|count| list(count, text)),
         #[cfg(feature = "deliberate-bugs")]
         ["bugs", only @ ..] => Some(bugs(only)),
         _ => None,
     };
     done.unwrap_or_else(|| {
-        eprintln!("usage: sim-tiers run SEED [print] | sim-tiers campaign COUNT [FIRST] [on]");
+        eprintln!(
+            "usage: sim-tiers run SEED [print] | sim-tiers campaign COUNT [FIRST] [on] | sim-tiers seeds COUNT TEXT"
+        );
         ExitCode::from(2)
     })
 }
@@ -44,6 +50,12 @@ fn one(plan: Plan) -> ExitCode {
     }
 }
 
+fn list(count: u64, text: &str) -> ExitCode {
+    let has_text = |seed: &u64| format!("{:?}", Swarm::draw(&mut SimRng::new(*seed).split())).contains(text);
+    (0..count).filter(has_text).for_each(|seed| println!("{seed}"));
+    ExitCode::SUCCESS
+}
+
 fn many(count: &str, rest: &[&str]) -> Option<ExitCode> {
     let count: u64 = count.parse().ok()?;
     let go_on = rest.contains(&"on");
@@ -59,6 +71,7 @@ fn many(count: &str, rest: &[&str]) -> Option<ExitCode> {
     println!("seeds with an election during a commit: {}", share(report.seeds_with_election));
     println!("seeds with a hand-over: {}", share(report.seeds_with_handover));
     println!("local transactions: {}", report.local_transactions);
+    println!("follower reads: {}", report.follower_reads);
     let Some(failure) = report.failures.values().next() else { return Some(ExitCode::SUCCESS) };
     if !go_on {
         println!("{failure}\nto reproduce: make sim-tiers SEED={}", failure.seed);

@@ -11,10 +11,10 @@ use cairn_sql_analytics::Analytics;
 use cairn_sql_session::Core;
 
 use crate::log::{Disk, Log};
-use crate::net::Host;
+use crate::machine::{Host, Machine};
 use crate::raft::{self, Peers, Replica};
 use crate::server::{Environment, Server};
-use crate::swarm::Coordinators;
+use crate::swarm::{Coordinators, Swarm};
 use crate::thread::Thread;
 use crate::world::World;
 use crate::{cluster, cores};
@@ -53,8 +53,8 @@ impl Node {
     }
 
     /// Creates a member of a new Raft group, without starting it.
-    pub fn member(name: &str, peers: &Rc<Peers>, id: u64) -> Self {
-        let disks = vec![(name.to_owned(), Rc::new(raft::bootstrap()))];
+    pub fn member(name: &str, peers: &Rc<Peers>, id: u64, swarm: &Swarm) -> Self {
+        let disks = vec![(name.to_owned(), Rc::new(raft::bootstrap(swarm)))];
         Self { host: peers.host(id).clone(), disks, membership: Some((peers.clone(), id)), process: None }
     }
 
@@ -133,20 +133,26 @@ impl Node {
 
     /// Starts the process as the server does, recovering from its logs.
     pub fn start(&mut self, world: &Rc<World>, analytics: &Arc<Analytics>, rng: &mut SimRng) -> Result<(), BoxError> {
+        // The wall clock can go back across a restart.
+        let machine = Machine::boot(&world.net, &self.host, rng.choose(&[0, world.swarm.skew / 2, world.swarm.skew]));
         let environment = Rc::new(Environment {
             shared_clock: Default::default(),
             world: world.clone(),
             analytics: analytics.clone(),
             host: self.host.clone(),
-            // The wall clock can go back across a restart.
-            clock: world.time.clock(rng.choose(&[0, world.swarm.skew / 2, world.swarm.skew])),
+            clock: machine.clock.clone(),
+            machine: machine.clone(),
             rng: RefCell::new(rng.split()),
             shards: self.shard_names().skip(1).collect(),
         });
         let logs: Vec<Log> = self.disks.iter().map(|(_, disk)| Log::open(disk.clone())).collect();
         let threads: Vec<Thread> = (0..self.cores().max(1)).map(|_| Thread::default()).collect();
         let server = Server::new(&self.disks[0].0, &environment)?;
-        if world.swarm.coordinators != Coordinators::Standalone {
+        if world.swarm.has_sick_machines {
+            threads[0].spawn(machine.watch());
+        }
+        let is_arbiter = self.membership.as_ref().is_some_and(|(_, id)| world.swarm.is_arbiter(*id));
+        if world.swarm.coordinators != Coordinators::Standalone && !is_arbiter {
             threads[0].spawn(cluster::hold_leases(server.clone()));
         }
         let database = match self.membership.clone() {

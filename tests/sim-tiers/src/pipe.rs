@@ -13,8 +13,8 @@ use cairn_base::seam::sim::SimRng;
 use cairn_sim::chance::Chance;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::net::Host;
-use crate::time::{Sleep, Time};
+use crate::machine::{Host, Route};
+use crate::time::{MILLI, Sleep, Time};
 
 /// A distribution of delays, in nanoseconds.
 #[derive(Clone, Copy, Debug)]
@@ -29,6 +29,8 @@ pub struct Delay {
 
 /// The factor by which a late message may exceed the usual maximum.
 const LATE: u64 = 20;
+/// The first pause before TCP sends lost data again. Each further one is twice as long.
+const RETRANSMISSION: u64 = 200 * MILLI;
 
 impl Delay {
     /// Draws a delay.
@@ -58,6 +60,8 @@ struct Direction {
     sent: VecDeque<(u64, Vec<u8>)>,
     /// The time at which the reader sees the end of the stream.
     closed: Option<u64>,
+    /// The time at which the reader's end of the connection fails.
+    reset: Option<u64>,
     last: u64,
     reader: Option<Waker>,
 }
@@ -79,6 +83,8 @@ pub struct Link {
     broken: Cell<bool>,
     /// The machines whose network failures delay the data.
     hosts: Vec<Rc<Host>>,
+    /// The links that it uses, if they can break.
+    pub(crate) route: Option<Route>,
 }
 
 impl Link {
@@ -88,9 +94,30 @@ impl Link {
         self.ways.iter().for_each(|way| way.borrow_mut().wake());
     }
 
-    fn arrival(&self, way: &Direction) -> u64 {
+    /// Fails each end that has no data in flight. The other end learns of that when its data gets through.
+    pub(crate) fn time_out(&self) {
+        let now = self.time.now();
+        let next_arrival =
+            |end: usize| self.ways[end].borrow().sent.iter().map(|(arrives, _)| *arrives).find(|at| *at > now);
+        let arrivals = [0, 1].map(next_arrival);
+        if arrivals.contains(&None) {
+            for (end, arrival) in arrivals.into_iter().enumerate() {
+                let mut incoming = self.ways[1 - end].borrow_mut();
+                incoming.reset.get_or_insert(arrival.unwrap_or(now));
+                incoming.wake();
+            }
+        }
+    }
+
+    /// Returns when data that `end` writes now arrives.
+    fn arrival(&self, end: usize, way: &Direction) -> u64 {
         // TCP retransmits until both machines are online.
-        let sent = self.hosts.iter().map(|host| host.offline_until.get()).fold(self.time.now(), u64::max);
+        let mut sent = self.hosts.iter().map(|host| host.offline_until.get()).fold(self.time.now(), u64::max);
+        let (repaired, mut pause) =
+            (self.route.as_ref().map_or(0, |route| route.drops_until(end == 0)), RETRANSMISSION);
+        while sent < repaired {
+            (sent, pause) = (sent + pause, 2 * pause);
+        }
         (sent + self.delay.draw(&mut self.rng.borrow_mut())).max(way.last)
     }
 }
@@ -115,10 +142,24 @@ impl fmt::Debug for Pipe {
 }
 
 /// Creates a connection. `hold_up` applies to writes on the first end.
-pub fn pipe(time: &Time, delay: Delay, rng: SimRng, hold_up: NextHoldUp, hosts: Vec<Rc<Host>>) -> (Pipe, Pipe) {
+pub fn pipe(
+    time: &Time,
+    delay: Delay,
+    rng: SimRng,
+    hold_up: NextHoldUp,
+    hosts: Vec<Rc<Host>>,
+    route: Option<Route>,
+) -> (Pipe, Pipe) {
     let ways = [RefCell::default(), RefCell::default()];
-    let link =
-        Rc::new(Link { time: time.clone(), delay, rng: RefCell::new(rng), ways, broken: Cell::new(false), hosts });
+    let link = Rc::new(Link {
+        time: time.clone(),
+        delay,
+        rng: RefCell::new(rng),
+        ways,
+        broken: Cell::new(false),
+        hosts,
+        route,
+    });
     let end = |own, hold_up| Pipe {
         link: link.clone(),
         own,
@@ -149,6 +190,9 @@ impl AsyncRead for Pipe {
         }
         let mut way = link.ways[1 - *own].borrow_mut();
         let now = link.time.now();
+        if way.reset.is_some_and(|reset| reset <= now) {
+            return Poll::Ready(Err(reset()));
+        }
         let mut read = false;
         while let Some((arrives, bytes)) = way.sent.front_mut()
             && *arrives <= now
@@ -166,6 +210,7 @@ impl AsyncRead for Pipe {
         if read || next.is_some_and(|next| next <= now) {
             return Poll::Ready(Ok(()));
         }
+        let next = next.into_iter().chain(way.reset).min();
         way.reader = Some(context.waker().clone());
         drop(way);
         *sleep = next.map(|next| link.time.until(next));
@@ -181,7 +226,8 @@ impl AsyncWrite for Pipe {
     fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let Self { link, own, hold_up, slow_requests, has_given_up, .. } = self.get_mut();
         // A write to a closed peer fails immediately.
-        let gone = link.ways[1 - *own].borrow().closed.is_some_and(|closed| closed <= link.time.now());
+        let Direction { closed, reset: failed, .. } = *link.ways[1 - *own].borrow();
+        let gone = closed.into_iter().chain(failed).any(|at| at <= link.time.now());
         if link.broken.get() || gone || *has_given_up {
             return Poll::Ready(Err(reset()));
         }
@@ -189,7 +235,7 @@ impl AsyncWrite for Pipe {
         if link.hosts.len() == 2 {
             link.hosts[*own].messages.update(|count| count + 1);
         }
-        let mut arrives = link.arrival(&way);
+        let mut arrives = link.arrival(*own, &way);
         if let Some(HoldUp { time, .. }) =
             hold_up.get().filter(|next| String::from_utf8_lossy(bytes).contains(next.words))
         {
@@ -219,7 +265,7 @@ impl Pipe {
     fn close(&self) {
         let mut way = self.link.ways[self.own].borrow_mut();
         if way.closed.is_none() {
-            way.closed = Some(self.link.arrival(&way));
+            way.closed = Some(self.link.arrival(self.own, &way));
             way.wake();
         }
     }

@@ -32,7 +32,7 @@ impl ReplicaSet {
         world.net.set_replicated(name, is_replicated);
         let peers = is_replicated.then(|| Rc::new(Peers::new(name)));
         let members = match &peers {
-            Some(peers) => MEMBERS.map(|id| Node::member(name, peers, id)).into(),
+            Some(peers) => MEMBERS.map(|id| Node::member(name, peers, id, &world.swarm)).into(),
             None => vec![Node::standalone(name, cores)],
         };
         Self { name: name.to_owned(), members, peers }
@@ -103,5 +103,6 @@ impl ReplicaSet {
         world.trace(format_args!("{} is removed", self.name));
         world.net.set_replicated(&self.name, false);
         self.members.iter_mut().for_each(|node| node.crash(world, rng));
+        self.members.iter().for_each(|node| world.net.forget(&node.host));
     }
 }

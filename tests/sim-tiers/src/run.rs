@@ -2,6 +2,7 @@
 
 mod backup;
 mod faults;
+mod sickness;
 
 use std::cell::RefCell;
 use std::fmt;
@@ -60,6 +61,8 @@ pub struct Outcome {
     pub local_transactions: u64,
     /// Sessions that such a core handed over to the catalog shard.
     pub handovers: u64,
+    /// Audits that a follower answered.
+    pub follower_reads: u64,
 }
 
 /// The result of a run that failed.
@@ -137,6 +140,7 @@ pub fn run(plan: Plan, analytics: &Arc<Analytics>) -> Result<Outcome, Box<Failur
             elections_during_commits: world.elections_during_commits.last(),
             local_transactions: world.total(ShardCounter::LocalTransactions),
             handovers: world.total(ShardCounter::Handovers),
+            follower_reads: world.follower_reads.last(),
         }),
         Some(violation) => {
             // The state may be inconsistent after a panic, so skip the destructors.
@@ -177,7 +181,7 @@ pub struct Run {
 impl Run {
     fn new(swarm: Swarm, mut rng: SimRng, print: bool, analytics: Arc<Analytics>) -> Self {
         let time = Time::default();
-        let net = Net::new(time.clone(), swarm.messages, rng.split());
+        let net = Net::new(time.clone(), swarm.messages, swarm.has_sick_machines, rng.split());
         let world = World::new(swarm, time, net, print);
         let cold = if world.swarm.forms_cold { "cold/1" } else { "cold" };
         let sets = vec![ReplicaSet::new(COORDINATOR, &world), ReplicaSet::new(cold, &world)];
@@ -201,6 +205,10 @@ impl Run {
             self.spawn_client(|world, who| workload::live(world, who, rng));
         }
         self.spawn_client(workload::probes::read_after_commits);
+        if self.world.swarm.reads_followers {
+            let rng = self.rng.split();
+            self.spawn_client(|world, who| workload::read_followers(world, who, rng));
+        }
         let all_arrived = self.inject_faults();
         self.world.is_over.set(true);
         if !self.run_until(|run| run.clients_finished.last() == run.clients_started) {
@@ -262,6 +270,7 @@ impl Run {
 
     /// Waits for the cluster to converge and runs the final checks.
     fn rest(&mut self) {
+        self.give_some_set_a_weight();
         match self.wait_for(check::all(self.world.clone())) {
             Some(Ok(())) => {}
             Some(Err(trouble)) => self.world.violate("live", format!("the final checks failed to run: {trouble}")),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use cairn_base::seam::sim::SimRng;
 use cairn_base::seam::{Clock, Rng};
-use cairn_cluster::{BoxError, Guarded};
+use cairn_cluster::{BoxError, Guarded, Hop, Lease};
 use cairn_memtx::{MEMTX_CODE, Memtx, MemtxConfig};
 use cairn_sql_analytics::Analytics;
 use cairn_sql_session::{
@@ -21,8 +21,9 @@ use tokio::sync::Notify;
 
 use crate::cluster::{CATALOG_PARTICIPANTS, Leading};
 use crate::log::{Log, NoLog};
-use crate::net::{Arrivals, Host};
-use crate::raft::Lease;
+use crate::machine::{Host, Machine};
+use crate::net::Arrivals;
+use crate::raft::{MEMBERS, READS};
 use crate::time::{MILLI, SECOND, Time};
 use crate::workload::marks::ObservedLog;
 use crate::workload::{Workload, has};
@@ -33,7 +34,7 @@ const SILENCE_MAX: u64 = 2 * SECOND;
 /// Interval of timeout checks and garbage collection.
 const TICK: u64 = 100 * MILLI;
 /// Maximum number of sessions.
-const SESSIONS: usize = 1_000;
+pub(crate) const SESSIONS: usize = 1_000;
 /// Name of the first user, and of the database.
 pub const OWNER: &str = "cairn";
 
@@ -45,7 +46,9 @@ pub struct Environment {
     pub analytics: Arc<Analytics>,
     /// The machine on which the process runs.
     pub host: Rc<Host>,
-    /// The machine's clock.
+    /// The process's view of that machine.
+    pub machine: Machine,
+    /// The process's clock.
     pub clock: Rc<dyn Clock>,
     /// The logical clock of its cores.
     pub shared_clock: Arc<cairn_txn::SharedClock>,
@@ -73,6 +76,8 @@ pub struct Server {
     pub statistics: Arc<CumulativeStatistics>,
     /// Its listener, while it leads.
     pub leading: Leading,
+    /// The link of its newest connection to the session directory.
+    pub(crate) last_hop: Rc<RefCell<Option<Hop<Machine>>>>,
     engine: Arc<dyn Engine>,
     /// Stands in for vinyl in the runs that need a change log.
     change_log: Option<Arc<dyn Engine>>,
@@ -91,6 +96,7 @@ impl Server {
             environment: environment.clone(),
             statistics: Arc::default(),
             leading: Leading::default(),
+            last_hop: Rc::default(),
             engine,
             change_log,
         })
@@ -132,6 +138,14 @@ impl Server {
             spawn_maintenance(&core, world);
         }
         Ok(core)
+    }
+
+    /// Opens a follower's core for read-only sessions. Returns the shard if it has no catalog yet.
+    pub fn open_follower(&self, shard: Shard) -> Result<Rc<Core>, Box<Shard>> {
+        let Environment { analytics, clock, .. } = &*self.environment;
+        let (services, seed) = (self.services(None), self.environment.seed());
+        Core::open_follower(self.config(), shard, analytics.clone(), clock.clone(), services, seed)
+            .map_err(|failed| Box::new(failed.shard))
     }
 
     /// Opens the reader core on which the coordinator of a per-core shard binds statements.
@@ -215,7 +229,7 @@ impl Server {
     /// Starts to accept the connections to its replica set.
     pub fn listen(&self, listener: ListenerContext) {
         let arrivals = self.environment.world.net.listen(&self.name, &self.environment.host);
-        tokio::task::spawn_local(accept(Rc::new(listener), arrivals));
+        tokio::task::spawn_local(accept(Rc::new(listener), arrivals, || true));
     }
 }
 
@@ -237,9 +251,12 @@ async fn maintain_shard(core: Rc<Core>, engine: Arc<dyn Engine>, time: Time, kic
     }
 }
 
-/// Serves the connections that arrive.
-pub async fn accept(listener: Rc<ListenerContext>, mut arrivals: Arrivals) {
+/// Serves the connections that arrive while `is_ready` returns true, and closes the others.
+pub async fn accept(listener: Rc<ListenerContext>, mut arrivals: Arrivals, is_ready: impl Fn() -> bool) {
     while let Some(pipe) = arrivals.recv().await {
+        if !is_ready() {
+            continue;
+        }
         let listener = listener.clone();
         tokio::task::spawn_local(async move {
             // An error has been sent to the client, or the client has disconnected.
@@ -305,10 +322,15 @@ impl Services for SimServices {
         if self.has_shard(cluster) {
             return Box::pin(std::future::ready(self.environment.world.net.connect_in_process(cluster)));
         }
-        let cluster = if cluster.is_empty() { CATALOG_PARTICIPANTS } else { cluster };
-        let (environment, lease, cluster) = (self.environment.clone(), self.lease.clone(), cluster.to_owned());
+        let cluster = match cluster.split_once('@') {
+            // The catalog knows one address of each replica set.
+            Some((set, _)) => format!("{set}#{}{READS}", MEMBERS[1]),
+            None if cluster.is_empty() => CATALOG_PARTICIPANTS.to_owned(),
+            None => cluster.to_owned(),
+        };
+        let (environment, lease) = (self.environment.clone(), self.lease.clone());
         Box::pin(async move {
-            let line = environment.world.net.connect(Some(&environment.host), &cluster, Some(SILENCE_MAX)).await?;
+            let line = environment.world.net.connect(Some(&environment.machine), &cluster, Some(SILENCE_MAX)).await?;
             Ok(match lease {
                 Some(lease) => Box::new(Guarded::new(line, lease)),
                 None => line,

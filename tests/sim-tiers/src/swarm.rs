@@ -5,6 +5,7 @@ use cairn_base::seam::sim::SimRng;
 use cairn_sim::chance::Chance;
 
 use crate::pipe::Delay;
+use crate::raft::MEMBERS;
 use crate::server::OWNER;
 use crate::time::{MICRO, MILLI, SECOND};
 use crate::workload::Workload;
@@ -55,6 +56,12 @@ pub struct Swarm {
     pub forms_cold: bool,
     /// Whether commits wait for the measured offset of the clocks.
     pub measures_clocks: bool,
+    /// Whether the third member of each Raft group is an arbiter.
+    pub has_arbiters: bool,
+    /// Whether followers serve read-only sessions.
+    pub reads_followers: bool,
+    /// Whether the instances watch their links and clocks, which [`FaultKind::Sick`] needs.
+    pub has_sick_machines: bool,
     /// Number of rows per rebalancing batch.
     pub rows_moved: u64,
     /// Interval between resolutions of in-doubt transactions, in nanoseconds.
@@ -112,6 +119,28 @@ pub enum FaultKind {
     Join,
     /// A replica set is expelled.
     Leave,
+    /// A replica set gets another weight, and the move is usually cancelled part of the way.
+    Reweigh,
+    /// A machine or a link fails without stopping any process.
+    Sick(Sickness),
+}
+
+/// A fault that no process reports by ending.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Sickness {
+    /// A leader's disk completes no write for seconds.
+    StalledDisk,
+    /// A system clock jumps, and later back.
+    ClockJump,
+    /// The link between two machines drops all packets, in one direction or in both.
+    BrokenLink,
+    /// The machines are cut into groups, for up to half a minute.
+    LongPartition,
+}
+
+impl Sickness {
+    /// All kinds.
+    pub const ALL: [Self; 4] = [Self::StalledDisk, Self::ClockJump, Self::BrokenLink, Self::LongPartition];
 }
 
 impl Swarm {
@@ -157,6 +186,7 @@ impl Swarm {
             if swarm.replicates_primary && rng.percent(35) {
                 swarm.require_lists();
             }
+            swarm.draw_cluster_features(rng);
             return swarm;
         }
         // Only a standalone server can have per-core shards.
@@ -165,6 +195,28 @@ impl Swarm {
         swarm.require_lists();
         swarm.workloads.push((Workload::Local, rng.choose(&[3, 10, 20])));
         swarm
+    }
+
+    /// Adds arbiters, follower reads, cancelled moves and sick machines to some of the runs without per-core shards.
+    fn draw_cluster_features(&mut self, rng: &mut SimRng) {
+        self.has_arbiters = rng.percent(40);
+        self.faults.push((FaultKind::Reweigh, rng.choose(&[0, 2, 6])));
+        if self.coordinators != Coordinators::Everywhere {
+            return;
+        }
+        self.reads_followers = self.replicates_primary && rng.percent(35);
+        if self.reads_followers && self.workloads.iter().all(|(workload, _)| *workload != Workload::Bank) {
+            self.workloads.push((Workload::Bank, 2));
+        }
+        self.has_sick_machines = rng.percent(50);
+        if self.has_sick_machines {
+            self.faults.extend(Sickness::ALL.map(|sickness| (FaultKind::Sick(sickness), rng.choose(&[0, 1, 4]))));
+        }
+    }
+
+    /// Returns whether this member of a Raft group is an arbiter.
+    pub fn is_arbiter(&self, member: u64) -> bool {
+        self.has_arbiters && member == MEMBERS[2]
     }
 
     /// Replaces the workloads with transfers and their consumer. Tables still move if they would have.
@@ -244,6 +296,9 @@ impl Swarm {
             coordinators: Coordinators::Standalone,
             forms_cold: false,
             measures_clocks: false,
+            has_arbiters: false,
+            reads_followers: false,
+            has_sick_machines: false,
             rows_moved: rng.choose(&[1, 2, 5, 500]),
             // Each round queries all replica sets.
             settles: rng.choose(&[100 * MILLI, 500 * MILLI, 2 * SECOND]),

@@ -32,23 +32,6 @@ struct Inner {
     count: Cell<u64>,
 }
 
-/// One machine's clock, whose wall time is offset.
-#[derive(Debug)]
-struct SkewedClock {
-    clock: SimClock,
-    micros: u64,
-}
-
-impl Clock for SkewedClock {
-    fn wall_micros(&self) -> u64 {
-        self.clock.wall_micros() + self.micros
-    }
-
-    fn monotonic_nanos(&self) -> u64 {
-        self.clock.monotonic_nanos()
-    }
-}
-
 impl Default for Time {
     fn default() -> Self {
         let clock = SimClock::at(BEGINNING);
@@ -57,9 +40,9 @@ impl Default for Time {
 }
 
 impl Time {
-    /// Returns a clock for production code whose wall time is `ahead` nanoseconds fast.
-    pub fn clock(&self, ahead: u64) -> Rc<dyn Clock> {
-        Rc::new(SkewedClock { clock: self.0.clock.clone(), micros: ahead / MICRO })
+    /// Returns a clock that shows the true time.
+    pub fn clock(&self) -> SimClock {
+        self.0.clock.clone()
     }
 
     /// Nanoseconds since the beginning.
@@ -84,9 +67,11 @@ impl Time {
         let now = self.now();
         self.0.clock.advance_nanos(next.unwrap_or(most).saturating_sub(now));
         let Some(next) = next else { return false };
-        let later = self.0.timers.borrow_mut().split_off(&(next + 1, 0));
-        let due = self.0.timers.replace(later);
-        due.into_values().for_each(Waker::wake);
+        let take_due = || {
+            let mut timers = self.0.timers.borrow_mut();
+            timers.first_entry().filter(|timer| timer.key().0 <= next).map(|timer| timer.remove())
+        };
+        std::iter::from_fn(take_due).for_each(Waker::wake);
         true
     }
 }

@@ -43,6 +43,8 @@ pub struct World {
     pub shard_counters: RefCell<Vec<Arc<ShardCounters>>>,
     /// Counts the starts of a catalog shard without Raft, in place of terms.
     pub restarts: Count,
+    /// Counts the audits that a follower has answered.
+    pub follower_reads: Count,
     trace: RefCell<Trace>,
     violation: RefCell<Option<Violation>>,
 }
@@ -67,6 +69,7 @@ impl World {
             elections_during_commits,
             shard_counters,
             restarts: Count::default(),
+            follower_reads: Count::default(),
             trace,
             violation,
         })

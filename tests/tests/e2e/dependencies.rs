@@ -119,7 +119,7 @@ const ALLOWED: &[(&str, &str)] = &[
     (
         "cairn-sim-tiers",
         "base cluster engine-api memtx raft replica serial sim sql-analytics sql-catalog sql-protocol sql-session \
-         sql-wire storage txn",
+         sql-wire storage txn wal",
     ),
     ("cairn-serial", ""),
     ("cairn-negative", "base sim"),

@@ -8,7 +8,7 @@ use cairn_raft::Message;
 use tokio::sync::Notify;
 
 use super::MEMBERS;
-use crate::net::Host;
+use crate::machine::Host;
 use crate::pipe::Delay;
 use crate::server::Environment;
 use crate::world::World;
@@ -19,6 +19,10 @@ pub(super) struct Packet {
     pub(super) sent: u64,
     /// The send time of the receiver's newest packet that reset the sender's election timer.
     pub(super) heeded: u64,
+    /// The sender's commit index.
+    pub(super) committed: u64,
+    /// For an arbiter, the index up to which all replicas have the log.
+    pub(super) shared: Option<u64>,
 }
 
 struct Peer {

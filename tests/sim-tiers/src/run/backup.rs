@@ -62,7 +62,7 @@ impl Run {
 
     fn recover(&self, log: &Log) -> Result<Shard, BoxError> {
         let engine: Arc<dyn Engine> = Arc::new(Memtx::open(MemtxConfig { memory_bytes_max: None }, None, &|_, _| {})?);
-        let (engines, clock) = (Engines::new([(MEMTX_CODE, engine)]), self.world.time.clock(0));
+        let (engines, clock) = (Engines::new([(MEMTX_CODE, engine)]), Rc::new(self.world.time.clock()));
         let (writer, applier) = (Box::new(log.clone()), Box::new(NoApplier));
         let mut shard = Shard::new(ShardConfig::default(), engines, writer, applier, clock, Persisted::default());
         for (index, record) in log.records() {

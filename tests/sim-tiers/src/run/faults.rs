@@ -7,10 +7,10 @@ use cairn_sim::chance::Chance;
 use cairn_sql_session::JoiningInstance;
 
 use super::Run;
-use crate::net::Host;
+use crate::machine::Host;
 use crate::pipe::HoldUp;
 use crate::replica_set::ReplicaSet;
-use crate::swarm::FaultKind;
+use crate::swarm::{FaultKind, Sickness};
 use crate::time::{MILLI, SECOND};
 use crate::workload::{Workload, has, probes};
 use crate::world::COORDINATOR;
@@ -81,6 +81,9 @@ impl Run {
         if self.world.swarm.cores == 0 {
             required.insert(self.rng.place(2), FaultKind::Join);
         }
+        if self.world.swarm.has_sick_machines {
+            required.insert(self.rng.place(3), FaultKind::Sick(self.rng.choose(&Sickness::ALL)));
+        }
         for kind in required {
             self.run_between_faults();
             self.inject(kind);
@@ -98,7 +101,9 @@ impl Run {
         self.world.trace(format_args!("faults stop"));
         self.world.net.hold_up(None);
         let delays = self.world.swarm.faults.iter().any(|(kind, weight)| *kind == FaultKind::HoldUp && *weight > 0);
-        let outages = self.sets.iter().flat_map(|set| &set.members).map(|node| node.host.offline_until.get());
+        let repaired =
+            |host: Rc<Host>| host.broken_links.borrow().values().copied().fold(host.offline_until.get(), u64::max);
+        let outages = self.hosts().into_iter().map(repaired);
         outages.fold(self.world.time.now(), u64::max) + if delays { REQUEST_DELAY_MAX } else { 0 }
     }
 
@@ -113,7 +118,7 @@ impl Run {
     }
 
     /// Runs the simulation until `commits` more transactions have committed, for at most `nanos`.
-    fn run_for_commits(&mut self, nanos: u64, commits: u64) {
+    pub(super) fn run_for_commits(&mut self, nanos: u64, commits: u64) {
         let target = self.world.commits.get() + commits;
         self.run_at_most(nanos, |run| run.world.commits.get() >= target);
     }
@@ -143,6 +148,8 @@ impl Run {
             FaultKind::Join if self.world.swarm.cores > 0 => self.add_core(),
             FaultKind::Join => self.join("hot"),
             FaultKind::Leave => self.leave(),
+            FaultKind::Reweigh => self.reweigh(),
+            FaultKind::Sick(sickness) => self.sicken(sickness),
         }
     }
 
@@ -393,6 +400,50 @@ impl Run {
                 world.trace(format_args!("{address} is {}", place.set));
             }
         });
+    }
+
+    /// Starts a bucket move, and usually cancels it after a random time.
+    fn reweigh(&mut self) {
+        let names = Vec::from_iter(self.sets[2..].iter().map(|set| set.name.clone()));
+        if names.is_empty() {
+            return;
+        }
+        let (name, weight) = (&names[self.rng.place(names.len())], self.rng.choose(&[0, 1, 2, 5]));
+        self.set_weight(name, weight);
+        if self.rng.percent(75) {
+            let time = self.rng.between(0, self.world.swarm.moves + 40 * self.round_trip() + 50 * MILLI);
+            self.run_for_commits(time, self.world.swarm.commits / 3);
+            self.cancel_rebalancing();
+        }
+    }
+
+    /// Starts to change the weight of a replica set.
+    pub fn set_weight(&self, set: &str, weight: u32) {
+        let Some(core) = self.sets[0].core() else { return };
+        let (world, set) = (self.world.clone(), set.to_owned());
+        self.sets[0].spawn(async move {
+            let is_set = core.set_replica_set_weight(&set, weight).await.is_ok();
+            world.trace(format_args!("{set} has the weight {weight}: {is_set}"));
+        });
+    }
+
+    /// Starts to cancel the rebalancing of all tiers.
+    pub fn cancel_rebalancing(&self) {
+        let Some(core) = self.sets[0].core() else { return };
+        let world = self.world.clone();
+        self.sets[0].spawn(async move {
+            let weights = core.cancel_rebalancing(None).await.map_err(|error| error.to_string());
+            world.trace(format_args!("rebalancing is cancelled: {weights:?}"));
+        });
+    }
+
+    /// Lets expelled replica sets drain if all others have the weight 0.
+    pub(super) fn give_some_set_a_weight(&self) {
+        let sets = self.sets[0].core().map(|core| core.replica_sets()).unwrap_or_default();
+        let staying = Vec::from_iter(sets.iter().filter(|set| set.tier == "hot" && !set.leaves));
+        if let Some(first) = staying.first().filter(|_| staying.iter().all(|set| set.weight == Some(0))) {
+            self.set_weight(&first.name(), 1);
+        }
     }
 
     /// Expels a random instance.

@@ -165,6 +165,29 @@ pub(super) async fn audit_slowly(mut txn: TxnContext<'_>, rng: &mut SimRng) -> O
     Some(())
 }
 
+/// Reads all accounts in one snapshot of the followers, by scans and by keys.
+pub(super) async fn audit_follower(mut txn: TxnContext<'_>, rng: &mut SimRng) -> Option<()> {
+    let selects = PLACES.map(|(name, _)| format!("select balance from bank_{name}"));
+    if rng.percent(40) {
+        count(txn.world, &txn.ask(&selects.join(" union all ")).await?);
+        return Some(());
+    }
+    txn.ask("begin isolation level repeatable read read only").await?;
+    let (mut rows, uses_keys) = (Rows::new(), rng.percent(30));
+    for select in &selects {
+        if uses_keys && select.ends_with("hot") {
+            for id in 1..=ACCOUNTS {
+                rows.extend(find(&mut txn, &format!("{select} where id = {id}"), 1).await?);
+            }
+        } else {
+            rows.extend(find(&mut txn, select, ACCOUNTS).await?);
+        }
+        think(txn.world, rng).await;
+    }
+    count(txn.world, &rows);
+    txn.ask("rollback").await.map(drop)
+}
+
 /// Reads accounts and checks that none is missing, even in a transaction that will abort.
 async fn find(txn: &mut TxnContext<'_>, select: &str, accounts: u64) -> Option<Rows> {
     let rows = txn.ask(select).await?;

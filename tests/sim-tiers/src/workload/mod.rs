@@ -23,10 +23,11 @@ use cairn_serial::Observed;
 use cairn_sim::chance::Chance;
 use tokio::sync::Notify;
 
-use crate::client::Rows;
+use crate::client::{Client, Rows};
+use crate::raft::{MEMBERS, READ_AGE_MAX, READS};
 use crate::time::MILLI;
 use crate::txn::TxnContext;
-use crate::world::{Count, World};
+use crate::world::{COORDINATOR, Count, World};
 
 /// A client's pause doubles with each consecutive failure, up to this many times.
 const BACKOFF_DOUBLINGS: u32 = 7;
@@ -195,6 +196,24 @@ pub async fn live(world: Rc<World>, who: u64, mut rng: SimRng) {
         failures = if done.is_some() { 0 } else { BACKOFF_DOUBLINGS.min(failures + 1) };
         let least = if done.is_some() { 0 } else { (rng.between(1, 5) * MILLI / 2) << failures };
         world.time.sleep(rng.between(least, world.swarm.pause.max(least))).await;
+    }
+}
+
+/// Audits the bank on the followers of the primary replica set until the run ends.
+pub async fn read_followers(world: Rc<World>, who: u64, mut rng: SimRng) {
+    // A follower that still lacks the accounts after this must refuse to answer.
+    world.time.sleep(READ_AGE_MAX + world.swarm.messages.most).await;
+    let mut client = None;
+    while !world.is_over.get() {
+        if client.is_none() {
+            let address = format!("{COORDINATOR}#{}{READS}", rng.choose(&MEMBERS));
+            client = Client::connect_to(&world.net, &address, world.swarm.database).await.ok();
+        }
+        let txn = TxnContext { world: &world, who, client: &mut client, allowed: "" };
+        if bank::audit_follower(txn, &mut rng).await.is_some() {
+            world.follower_reads.next();
+        }
+        world.time.sleep(rng.between(10, 400) * MILLI).await;
     }
 }
 

@@ -203,3 +203,102 @@ fn statements_give_the_answers_of_undistributed_tables() {
         }
     });
 }
+
+const PLACES: &str = "select id, shard from generate_series(1, 90) id, cairn_locate('item', id) order by 1";
+
+/// Waits until no table is moving or due to move, and checks that each row is on its owner.
+fn until_balanced(run: &mut Run) -> Session {
+    let mut admin = Session::open(run, COORDINATOR);
+    let has_ended = (0..400).any(|_| {
+        run.run_for(200 * MILLI);
+        admin.ok(run, "select distinct state from cairn_share") == "balanced"
+    });
+    assert!(has_ended, "{}", admin.ok(run, "table cairn_share"));
+    assert_eq!(admin.ok(run, "check table item"), "");
+    admin
+}
+
+#[test]
+fn a_move_can_be_cancelled_and_resumed_at_any_time() {
+    scripted(Swarm { rows_moved: 8, ..swarm() }, |run| {
+        let mut admin = Session::open(run, COORDINATOR);
+        admin.ok(run, &format!("{ITEMS}; create table tag (id int, n int) distributed by (id) in tier hot"));
+        admin.ok(run, "insert into tag select nullif(i % 7, 0), 1 from generate_series(1, 60) i");
+        let (before, mut cancelled) = (admin.ok(run, PLACES), 0);
+        for (round, millis) in (1..).step_by(90).enumerate() {
+            run.set_weight("hot/3", 10);
+            run.run_for(millis * MILLI);
+            if admin.ok(run, "select distinct state from cairn_share") == "balanced" {
+                break;
+            }
+            run.cancel_rebalancing();
+            run.run_for(150 * MILLI);
+            match round % 4 {
+                1 => run.restart(["hot/1", "hot/3", COORDINATOR][round / 4 % 3]),
+                2 => {
+                    run.set_weight("hot/3", 10);
+                    run.run_for(200 * MILLI);
+                    run.set_weight("hot/3", 1);
+                }
+                _ => {}
+            }
+            admin = until_balanced(run);
+            let totals = "select count(*), sum(id), (select count(*) from tag) from item";
+            assert_eq!(admin.ok(run, totals), "90,4095,60");
+            assert_eq!(admin.ok(run, "check table tag"), "");
+            cancelled += usize::from(admin.ok(run, PLACES) == before);
+            run.set_weight("hot/3", 1);
+            admin = until_balanced(run);
+        }
+        assert!(cancelled >= 4, "only {cancelled} moves were cancelled");
+    });
+}
+
+#[test]
+fn a_cancellation_needs_no_destination_that_has_received_no_row() {
+    scripted(swarm(), |run| {
+        let (mut admin, mut writer) = (Session::open(run, COORDINATOR), Session::open(run, COORDINATOR));
+        admin.ok(run, ITEMS);
+        // The move's beginning waits for this lock, and its first round for the next one.
+        admin.ok(run, "begin isolation level read committed; lock table item in row exclusive mode");
+        run.set_weight("hot/3", 10);
+        run.run_for(120 * MILLI);
+        writer.send(run, "begin isolation level read committed; lock table item in share mode");
+        run.run_for(10 * MILLI);
+        admin.ok(run, "commit");
+        writer.receive(run).expect("the lock is granted");
+        assert_eq!(admin.ok(run, "select distinct percent from cairn_share where state <> 'pending'"), "0");
+        run.kill("hot/3");
+        run.cancel_rebalancing();
+        run.run_for(50 * MILLI);
+        writer.ok(run, "commit");
+        run.run_for(20 * SECOND);
+        assert_eq!(admin.ok(run, "select distinct buckets, state from cairn_share"), "1000,balanced");
+    });
+}
+
+#[test]
+fn older_snapshots_miss_no_returned_row() {
+    scripted(swarm(), |run| {
+        let mut admin = Session::open(run, COORDINATOR);
+        admin.ok(run, &format!("{ITEMS}; create table other (id bigint) distributed by (id) in tier hot"));
+        run.set_weight("hot/3", 10);
+        run_until_percent(run, &mut admin, 60);
+        run.cancel_rebalancing();
+        let modes = ["repeatable read read only", "repeatable read", "serializable"];
+        let [mut reader, one, another] = modes.map(|mode| {
+            let mut session = Session::open(run, CLIENTS);
+            session.ok(run, &format!("begin isolation level {mode}; select from other"));
+            session
+        });
+        run.run_for(5 * SECOND);
+        assert_eq!(reader.ok(run, "select count(*), sum(id) from item"), "90,4095");
+        for mut writer in [one, another] {
+            let found = writer.ask(run, "with rows as (update item set n = 2 returning 1) select count(*) from rows");
+            assert!([Ok("90"), Err("40001")].contains(&found.as_deref().map_err(String::as_str)), "{found:?}");
+            writer.ok(run, "rollback");
+        }
+        reader.ok(run, "commit");
+        until_balanced(run);
+    });
+}

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use cairn_sim_tiers::campaign::scripted;
 use cairn_sim_tiers::client::ClientError;
 use cairn_sim_tiers::run::{LeaderFault, Run};
-use cairn_sim_tiers::swarm::Swarm;
+use cairn_sim_tiers::script::Session;
+use cairn_sim_tiers::swarm::{Coordinators, Swarm};
 use cairn_sim_tiers::time::{MILLI, SECOND};
 use cairn_sim_tiers::world::{COORDINATOR, words};
 
@@ -68,4 +69,55 @@ fn commit_is_atomic_when_the_coordinator_is_replaced() {
 #[test]
 fn commit_is_atomic_when_a_participant_is_replaced() {
     commits_are_atomic("cold");
+}
+
+fn cluster() -> Swarm {
+    let fixed = Swarm { settles: 2 * SECOND, moves: 2 * SECOND, ..Swarm::fixed(1, MILLI, MILLI) };
+    Swarm { coordinators: Coordinators::Everywhere, forms_cold: true, ..fixed }
+}
+
+const TABLES: &str = "create table near (id int); create table far (id int) in tier cold;
+    create table item (id int primary key) distributed by (id) in tier hot";
+
+/// The statement has no connection whose end would stop it, and its table lock would block DDL for ever.
+#[test]
+fn a_statement_that_waits_on_a_deposed_own_shard_ends() {
+    scripted(Swarm { replicates_participants: true, ..cluster() }, |run| {
+        let [mut admin, mut writer] = [COORDINATOR; 2].map(|address| Session::open(run, address));
+        admin.ok(run, TABLES);
+        run.run_for(SECOND);
+        let mut reader = Session::open(run, "hot/1#1 clients");
+        reader.ok(run, "select from item where id = 1");
+        writer.ok(run, "begin; insert into item values (1); insert into far values (1)");
+        run.set_paused("cold/1", true);
+        writer.send(run, "commit");
+        run.run_for(100 * MILLI);
+        reader.send(run, "select from item where id = 1");
+        run.run_for(100 * MILLI);
+        run.fail_leader("hot/1", LeaderFault::Transfer);
+        run.set_paused("cold/1", false);
+        assert_eq!(reader.receive(run), Err("40001".to_owned()));
+        admin.ok(run, "alter table item add n int");
+    });
+}
+
+/// A failed move discards the savepoints. Clients retry 40001, but not the 3B001 of a missing savepoint.
+#[test]
+fn rollback_to_a_savepoint_reports_a_failed_move() {
+    scripted(cluster(), |run| {
+        Session::open(run, COORDINATOR).ok(run, TABLES);
+        run.run_for(SECOND);
+        let mut client = Session::open(run, "hot/1 clients");
+        client.ok(run, "begin; insert into item values (1)");
+        client.ok(run, "savepoint early");
+        run.restart(COORDINATOR);
+        run.run_for(2 * SECOND);
+        let mut admin = Session::open(run, COORDINATOR);
+        // The DDL cannot reach the session's instance, and waits out its lease.
+        run.set_paused("hot/1", true);
+        admin.ok(run, "alter table near add n int");
+        client.send(run, "rollback to early");
+        run.set_paused("hot/1", false);
+        assert_eq!(client.receive(run), Err("40001".to_owned()));
+    });
 }

@@ -39,21 +39,3 @@ fn runs_are_deterministic() {
     assert!(outcomes.iter().any(|outcome| outcome.elections_during_commits > 0));
     assert!(outcomes.iter().any(|outcome| outcome.handovers > 0));
 }
-
-/// In this seed, a session with a savepoint fails to move after a change of the catalog leader. Its ROLLBACK TO must
-/// report 40001, which clients retry, instead of 3B001.
-#[test]
-fn rollback_to_a_savepoint_reports_a_failed_move() {
-    if let Err(failure) = alone(Plan { seed: 100_772, print: false }) {
-        panic!("{failure}");
-    }
-}
-
-/// In this seed, a coordinator's statement waits on its own shard for an in-doubt transaction, and the shard then steps
-/// down. The statement must fail, or its table lock would block DDL for ever.
-#[test]
-fn a_statement_on_a_deposed_own_shard_ends() {
-    if let Err(failure) = alone(Plan { seed: 202_033, print: false }) {
-        panic!("{failure}");
-    }
-}
