@@ -26,6 +26,7 @@ use crate::replica::Replica;
 use crate::status::Status;
 use crate::status::machines::MachineReport;
 use crate::transport::{Packet, packet};
+use crate::version::ReporterRelease;
 use crate::{accepted, access_sync, backup_points, catalog_lease, follower_reads, placement, snapshot, wal_sender};
 
 /// Time limit for a membership change to commit.
@@ -388,7 +389,7 @@ impl PeerListener {
         let mut status = Status::of(&self.replica.group(), &self.identity.cluster_name);
         status.number.clone_from(&self.identity.cluster);
         status.reporter.clone_from(&self.identity.name);
-        status.hosts_shards = true;
+        status.release = ReporterRelease::CURRENT;
         status.machine = Some(MachineReport::of(&self.replica));
         status.cores = self.replica.node.shard_routes().and_then(|routes| routes.cores.get().copied());
         status.is_closed = self.replica.core().is_none();

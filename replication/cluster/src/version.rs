@@ -58,6 +58,23 @@ impl Release {
     }
 }
 
+/// The fields of a status that describe the reporter's release. A catalog leader of version 6 to 9 reads the flag.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct ReporterRelease {
+    reporter_version: Option<ClusterVersion>,
+    hosts_shards: bool,
+}
+
+impl ReporterRelease {
+    pub(crate) const CURRENT: Self = Self { reporter_version: Some(ClusterVersion::CURRENT), hosts_shards: true };
+
+    /// Returns the reported version, or else the lowest one that the flag allows.
+    pub(crate) fn version(&self) -> ClusterVersion {
+        self.reporter_version.or(self.hosts_shards.then_some(Feature::HOSTED_SHARDS.since)).unwrap_or_default()
+    }
+}
+
 /// The versions of a replica set's members, and the version that the cluster requires.
 #[derive(Default)]
 pub(crate) struct Versions {
@@ -135,5 +152,13 @@ mod tests {
         assert_eq!(version_of(&flags), 9);
         assert_eq!(version_of(&flags.replace("hosts_shards", "absent")), 5);
         assert_eq!([r#"{"reads_client": true}"#, "{}", r#"{"cluster_version": 99}"#].map(version_of), [1, 0, 99]);
+    }
+
+    #[test]
+    fn a_status_without_a_number_gets_it_from_its_flag() {
+        let current = serde_json::to_string(&ReporterRelease::CURRENT).expect("serializable");
+        let version_of = |status: &str| serde_json::from_str::<ReporterRelease>(status).expect("a status").version().0;
+        assert_eq!(version_of(&current), ClusterVersion::CURRENT.0);
+        assert_eq!([&current.replace("reporter_version", "unknown"), "{}"].map(version_of), [6, 0]);
     }
 }

@@ -52,6 +52,7 @@ features! {
     8 DIGEST_KEYS "long values in hash indexes"
     9 UNUSED_COPIES "concurrent DDL on shards"
     10 TIMESTAMP_LEAD "recovery from timestamps in the future"
+    10 ADVANCING_SNAPSHOTS "one snapshot for the queries of a SERIALIZABLE block"
 }
 
 #[derive(Serialize, Deserialize)]

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cairn_raft::{Member, Role};
-use cairn_sql_session::{Core, ReplicaSet, SetInstance};
+use cairn_sql_session::{Core, Feature, ReplicaSet, SetInstance};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
@@ -110,7 +110,7 @@ impl PeerListener {
         let instances = all.iter().flat_map(|hosts| &hosts.instances);
         let addresses = Vec::from_iter(instances.map(|(instance, _)| instance.address.clone()));
         let reports = probe::local_reports(&self.credentials, &addresses).await;
-        if let Some(old) = reports.iter().find(|report| !report.hosts_shards) {
+        if let Some(old) = reports.iter().find(|report| !report.release.version().has(Feature::HOSTED_SHARDS)) {
             return Ok(Answer::Later(format!("{} runs an earlier release", old.reporter)));
         }
         let mut numbers = request.stored;

@@ -18,6 +18,7 @@ use crate::frames::Kind;
 use crate::status::Status;
 use crate::storage::wal_options;
 use crate::transport::{Transport, packet};
+use crate::version::ReporterRelease;
 use crate::{Error, TICK};
 
 /// An open hosted arbiter.
@@ -91,7 +92,7 @@ impl Voter {
         status.number.clone_from(&self.identity.cluster);
         status.reporter.clone_from(&self.identity.name);
         status.join_addresses.clone_from(&self.identity.sent_to);
-        (status.is_closed, status.hosts_shards) = (true, true);
+        (status.is_closed, status.release) = (true, ReporterRelease::CURRENT);
         status
     }
 

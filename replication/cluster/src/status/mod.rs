@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::health::Health;
 use crate::hosted_arbiter::is_hosted;
+use crate::version::ReporterRelease;
 
 /// Placeholder for a value that only an unreachable instance could report.
 const UNKNOWN: &str = "?";
@@ -60,9 +61,8 @@ pub struct Status {
     /// The name of the instance that reported this.
     #[serde(default)]
     pub(crate) reporter: String,
-    /// The reporter's release can run and reach hosted shards.
-    #[serde(default)]
-    pub(crate) hosts_shards: bool,
+    #[serde(flatten)]
+    pub(crate) release: ReporterRelease,
     /// The reporter's number of cores.
     #[serde(default)]
     pub(crate) cores: Option<usize>,

@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cairn_sql_catalog::cluster_version::Feature;
 use cairn_sql_catalog::cumulative::{ShardCounter, ShardCounters};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::core::Core;
@@ -186,9 +187,9 @@ impl RemoteSession {
         }
     }
 
-    /// Returns `false` if the shard has shown that it cannot advance a transaction's snapshot.
-    pub(crate) fn can_advance(&self) -> bool {
-        self.clock.as_ref().is_none_or(|clock| !clock.lacks_advance)
+    /// Returns `false` if the shard has reported a release without this feature, which must be of version 10 or later.
+    pub(crate) fn supports(&self, feature: Feature) -> bool {
+        self.clock.as_ref().is_none_or(|clock| clock.version.has(feature))
     }
 
     /// Makes requests and replies carry the clock of their sender.

@@ -5,13 +5,14 @@
 use std::sync::Arc;
 
 use cairn_base::fault;
+use cairn_sql_catalog::cluster_version::ClusterVersion;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::core::Core;
 use cairn_sql_exec::failure::{serialization_failure, txn_error};
 use cairn_sql_exec::time_travel::settings::{ShardLimits, store_shard_limits};
 use cairn_sql_exec::time_travel::shards;
 use cairn_sql_exec::transaction::state::TransactionState;
-use cairn_sql_exec::transaction::timestamps::{self, ADVANCE_CAPABILITY, CLOCK_PARAMETER};
+use cairn_sql_exec::transaction::timestamps::{self, CLOCK_PARAMETER, VERSION_PREFIX};
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Isolation, Parts, SharedClock, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -214,13 +215,13 @@ fn snapshot_lost_error() -> SqlError {
 pub(crate) struct CarriedClock {
     own: Arc<SharedClock>,
     answer: Vec<u64>,
-    /// Whether the shard runs a release without [`ClockStep::AdvanceTo`].
-    pub(crate) lacks_advance: bool,
+    /// The version of the shard's release, from its last report.
+    pub(crate) version: ClusterVersion,
 }
 
 impl CarriedClock {
     pub(crate) fn new(own: Arc<SharedClock>) -> Self {
-        Self { own, answer: Vec::new(), lacks_advance: false }
+        Self { own, answer: Vec::new(), version: ClusterVersion::CURRENT }
     }
 
     /// Returns the step that precedes a request.
@@ -232,8 +233,10 @@ impl CarriedClock {
     pub(crate) fn receive(&mut self, body: &[u8]) {
         let value = body.strip_prefix(CLOCK_PARAMETER.as_bytes()).and_then(|rest| rest.strip_prefix(&[0]));
         let Some(value) = value.and_then(|value| std::str::from_utf8(value).ok()) else { return };
-        self.lacks_advance = !value.contains(ADVANCE_CAPABILITY);
-        let mut numbers = value.split([' ', '\0']).filter_map(|word| word.parse::<u64>().ok());
+        let words = || value.split([' ', '\0']);
+        self.version =
+            ClusterVersion(words().find_map(|word| word.strip_prefix(VERSION_PREFIX)?.parse().ok()).unwrap_or(0));
+        let mut numbers = words().filter_map(|word| word.parse::<u64>().ok());
         self.own.observe(Timestamp(numbers.next().unwrap_or(0)));
         self.answer = numbers.collect();
     }

@@ -13,6 +13,7 @@ use std::time::Instant;
 
 use cairn_sql_binder::tree::Statement;
 use cairn_sql_binder::utility::{IsolationLevel, Utility};
+use cairn_sql_catalog::cluster_version::Feature;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::execute::locality::writes_remote_table;
 use cairn_sql_exec::plan::prepared::Prepared;
@@ -169,7 +170,7 @@ pub(crate) fn is_needed(backend: &Backend, shards: &[Arc<str>]) -> bool {
     shards.len() + earlier + usize::from(counts_catalog_shard) > 1
         && !(shards.iter().all(is_covered) && reads_at_one_time(backend, enlisted.clone()))
         // During a rolling upgrade, only the commit validates the reads.
-        && enlisted.all(|part| part.remote.can_advance())
+        && enlisted.all(|part| part.remote.supports(Feature::ADVANCING_SNAPSHOTS))
 }
 
 /// Returns whether the coordinator and these participants all read at the transaction's time.

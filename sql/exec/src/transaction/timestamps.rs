@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use cairn_base::{CommitOutcome, LogIndex, SpaceId, Timestamp, fault};
 use cairn_sql_catalog::Catalog;
+use cairn_sql_catalog::cluster_version::ClusterVersion;
 use cairn_sql_catalog::prepared::PARTS;
 use cairn_sql_types::SqlError;
 use cairn_txn::{Parts, ReadView, Shard, SharedClock, Txn, TxnError, TxnId};
@@ -23,9 +24,10 @@ use crate::scopes::ConnectionScope;
 /// The ParameterStatus in which a participant reports its clock, followed by a space and any answer.
 pub const CLOCK_PARAMETER: &str = "cairn.clock";
 
-/// The word with which a clock report says that the shard can advance a snapshot. Earlier releases read only numbers.
+/// Precedes the shard's [`ClusterVersion`] in a clock report. Releases before version 10 send none, and skip the word
+/// because it is not a number.
 #[doc(hidden)]
-pub const ADVANCE_CAPABILITY: &str = "advance";
+pub const VERSION_PREFIX: &str = "version=";
 
 /// The clock offset above which a commit does not wait any longer, and the server warns.
 pub const OFFSET_MAX: Duration = Duration::from_millis(500);
@@ -187,7 +189,7 @@ pub fn report_clock(backend: &mut Backend, answer: &str) {
 pub(crate) fn take_clock_report(core: &Core, connection: &mut ConnectionScope) -> Option<(&'static str, String)> {
     let at = connection.unreported_settings.iter().position(|name| *name == CLOCK_PARAMETER)?;
     let answer = std::mem::take(&mut connection.clock_answer);
-    let report = format!("{} {answer} {ADVANCE_CAPABILITY}", core.shared_clock().now().0);
+    let report = format!("{} {answer} {VERSION_PREFIX}{}", core.shared_clock().now().0, ClusterVersion::CURRENT);
     Some((connection.unreported_settings.remove(at), report))
 }
 
