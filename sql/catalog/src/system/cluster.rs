@@ -385,6 +385,8 @@ impl ReplicaSetOverview {
 
 impl InstanceOverview {
     fn row(&self, set: &ReplicaSetOverview) -> Vec<Datum> {
+        // A hosted shard adds `/NUMBER` to the name and the address of its host.
+        let host = self.name.rsplit_once('/').filter(|_| self.peer.contains('/')).map(|(host, _)| host);
         Row::of(&CAIRN_INSTANCE)
             .set("name", self.name.as_str())
             .set("number", self.number as i64)
@@ -398,6 +400,8 @@ impl InstanceOverview {
             .set("failure_domain", self.failure_domain.as_str())
             .set("replicaset", set.name())
             .set("uuid", set.uuid_of(self))
+            .set("machine", host.unwrap_or(&self.name))
+            .set("hosted", host.is_some())
             .done()
     }
 }

@@ -70,7 +70,7 @@ definitions! {
     CAIRN_INSTANCE = 16000, PG_CATALOG, "cairn_instance", true => [
         ("name", TEXT), ("number", INT8), ("role", TEXT), ("online", BOOL), ("instances_at", TEXT),
         ("clients_at", TEXT), ("tier", TEXT), ("failure_domain", TEXT), ("replicaset", TEXT),
-        ("iproto_address", TEXT), ("pg_address", TEXT), ("uuid", TEXT),
+        ("iproto_address", TEXT), ("pg_address", TEXT), ("uuid", TEXT), ("machine", TEXT), ("hosted", BOOL),
     ];
     CAIRN_REPLICASET = 16001, PG_CATALOG, "cairn_replicaset", true => [
         ("name", TEXT), ("tier", TEXT), ("leader", TEXT), ("copies", INT4), ("copies_wanted", INT4),
