@@ -27,7 +27,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// The heartbeat intervals that a replaced or unreachable leader has left to report the outcomes of its commits.
 const GRACE_INTERVALS: u32 = 10;
 /// An interval counts this often once a successor is known, because the outcomes are then in its log.
-const SUCCESSOR_WEIGHT: u32 = 4;
+const SUCCESSOR_WEIGHT: u32 = 5;
 
 /// Starts a future that completes when the network path of one connection has broken.
 type PathMonitor = Rc<dyn Fn() -> LocalFuture<()>>;
