@@ -8,6 +8,19 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} does not answer. `cairn status` shows what depends on it."
+      - alert: CairnReplicaSetUnavailable
+        expr: cairn_replicaset_unavailable == 1
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "The replica set {{ $labels.replicaset }} does not serve. `cairn status` shows why."
+      - alert: CairnNoPrimaryLeader
+        # Only the primary leader serves the second metric, and only from cluster version 10 on.
+        expr: max by (job) (cairn_cluster_version) >= 10 unless count by (job) (cairn_replicaset_unavailable)
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The primary replica set has no leader that answers. `cairn status` shows why."
       - alert: CairnDiskStalled
         expr: cairn_disk_wait_seconds > 2
         labels: { severity: critical }

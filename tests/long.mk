@@ -117,7 +117,7 @@ partitions: server
 .PHONY: sick-machines
 sick-machines: server
 	@scripts/install-tools network
-	CAIRN_ROUNDS=3 CAIRN_SECONDS=$(or $(SECONDS),3600) $(E2E) sick_machines:: --include-ignored --nocapture --test-threads 1
+	CAIRN_ROUNDS=3 CAIRN_SECONDS=$(or $(SECONDS),3600) $(E2E) sick_machines:: status_advice:: --include-ignored --nocapture --test-threads 1
 
 .PHONY: corpus
 corpus: server

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Instant;
 
-use cairn_cluster::{MachineVitals, Vitals};
+use cairn_cluster::{MachineVitals, Survey, Vitals};
 use cairn_engine_api::{Engine, EngineStats};
 use cairn_sql_analytics::Analytics;
 use cairn_sql_session::replication::SlotOverview;
@@ -221,11 +221,11 @@ fn vital_metrics(members: &[Vitals]) -> Vec<Metric> {
         Metric::gauge("cairn_cluster_version", "The cluster version.", own.cluster_version.into()),
     ];
     metrics.extend(has_lease.map(lease));
-    metrics.extend((!own.machines.is_empty()).then(|| machine_metrics(&own.machines)).into_iter().flatten());
+    metrics.extend((!own.survey.machines.is_empty()).then(|| survey_metrics(&own.survey)).into_iter().flatten());
     metrics
 }
 
-fn machine_metrics(machines: &[MachineVitals]) -> [Metric; 5] {
+fn survey_metrics(Survey { machines, unavailable_sets }: &Survey) -> [Metric; 6] {
     let gauge = |name, help, value: fn(&MachineVitals) -> u64| {
         Metric::labelled_gauge(name, help, "machine", machines.iter().map(|it| (it.name.clone(), value(it))))
     };
@@ -235,6 +235,12 @@ fn machine_metrics(machines: &[MachineVitals]) -> [Metric; 5] {
         gauge("cairn_machine_broken_links", "Running machines that it cannot reach.", |it| it.broken_links as u64),
         gauge("cairn_machine_lease_expired", "1 if its catalog lease has expired.", |it| it.lacks_lease.into()),
         gauge("cairn_machine_needed_by", "Replica sets that would stop without it.", |it| it.needed_by as u64),
+        Metric::labelled_gauge(
+            "cairn_replicaset_unavailable",
+            "1 if a replica set has data that is not served.",
+            "replicaset",
+            unavailable_sets.iter().map(|(name, is_unavailable)| (name.clone(), u64::from(*is_unavailable))),
+        ),
     ]
 }
 

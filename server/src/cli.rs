@@ -249,6 +249,14 @@ impl Peer {
         self.sources.configure(secret.into_iter().collect())
     }
 
+    /// Returns the arguments with which another command gets the same credentials.
+    fn credential_options(&self) -> Vec<String> {
+        let config = self.sources.config.iter().map(|file| ("--config", file.display().to_string()));
+        let secret = self.secret_file.iter().map(|file| ("--secret-file", file.clone()));
+        let parameters = self.sources.parameter.iter().map(|parameter| ("-c", parameter.clone()));
+        config.chain(secret).chain(parameters).flat_map(|(option, value)| [option.to_owned(), value]).collect()
+    }
+
     /// Sends a command to the leader and prints its answer.
     fn send(&self, command: &cluster::Command) -> Result<(), BoxError> {
         let answer = cluster::command(&self.configure()?, &self.peer, command).map_err(|error| self.explain(&error))?;
@@ -628,7 +636,8 @@ fn execute(
             cluster::recover(&Config { data_dir, ..Config::defaults() }, force)?
         }
         Command::Recover { data_dir: None, peer, .. } => {
-            cluster::recovery_plan(&peer.configure()?, &peer.peer).map_err(|error| peer.explain(&error))?
+            let plan = cluster::recovery_plan(&peer.configure()?, &peer.peer, &peer.credential_options());
+            plan.map_err(|error| peer.explain(&error))?
         }
     };
     println!("{summary}");

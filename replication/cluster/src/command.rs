@@ -1,12 +1,17 @@
 //! Client side of the administrative commands: sends a request to the leader and formats the answer.
 
+use std::time::{Duration, Instant};
+
 use cairn_config::Config;
 
 use crate::Error;
 use crate::credentials::Credentials;
 use crate::handshake::{Answer, Request, TierRequest, Transfer};
-use crate::leader_lookup::ask;
+use crate::leader_lookup::{LEADER_WAIT, ask};
 use crate::status::{Health, Status, probe};
+
+/// The pause before a recovery plan asks again for instances that are starting.
+const PLAN_RETRY: Duration = Duration::from_millis(300);
 
 /// Prefix of the lines of an answer that belong on standard error.
 pub const WARNING: &str = "WARNING: ";
@@ -33,6 +38,9 @@ pub fn command(config: &Config, peer: &str, command: &Command) -> Result<String,
             let status = block_on(from_leader(peer, &credentials))?;
             let missing = || Error::Refused(format!("no instance has the UUID {uuid}: see the view cairn_instance"));
             Some(status.find_instance(uuid).ok_or_else(missing)?.to_owned())
+        }
+        Command::Expel(label) if label.contains('@') => {
+            block_on(from_leader(peer, &credentials))?.find_instance(label).map(str::to_owned)
         }
         _ => None,
     };
@@ -84,24 +92,45 @@ pub fn status_report(config: &Config, peer: &str, as_json: bool) -> Result<Statu
     Ok(StatusReport { output, health: status.health(), has_leader: !status.leader.is_empty() })
 }
 
-/// Returns the steps that recover all replica sets if the instances that do not respond are permanently lost.
-pub fn recovery_plan(config: &Config, peer: &str) -> Result<String, Error> {
-    cluster_status(config, peer).map(|status| status.recovery_plan())
+/// Returns the steps that recover all replica sets if the instances that do not respond are permanently lost. The
+/// commands in them end with `options`, which supply the credentials.
+#[doc(hidden)]
+pub fn recovery_plan(config: &Config, peer: &str, options: &[String]) -> Result<String, Error> {
+    let deadline = Instant::now() + LEADER_WAIT;
+    loop {
+        let status = cluster_status(config, peer)?;
+        let starting = status.starting_members();
+        if starting.is_empty() {
+            return Ok(status.recovery_plan(options));
+        }
+        if Instant::now() > deadline {
+            let names = starting.join(", ");
+            return Err(Error::Refused(format!("these are still starting: {names}. See their logs, and ask again")));
+        }
+        std::thread::sleep(PLAN_RETRY);
+    }
 }
 
 fn cluster_status(config: &Config, peer: &str) -> Result<Status, Error> {
     let credentials = Credentials::read(config)?;
     block_on(async {
-        let error = match from_leader(peer, &credentials).await {
-            Ok(status) => return Ok(status),
-            Err(error) => error,
+        let mut status = match from_leader(peer, &credentials).await {
+            Ok(status) => status,
+            Err(error) => {
+                let probed = probe::cluster(&credentials, peer).await.ok_or(error)?;
+                // `peer` may be cut off from a leader that this process can reach.
+                match probed.leader_address().map(str::to_owned) {
+                    Some(leader) => from_leader(&leader, &credentials).await?,
+                    None => probed,
+                }
+            }
         };
-        let probed = probe::cluster(&credentials, peer).await.ok_or(error)?;
-        // `peer` may be cut off from a leader that this process can reach.
-        match probed.leader_address().map(str::to_owned) {
-            Some(leader) => from_leader(&leader, &credentials).await,
-            None => Ok(probed),
+        if status.has_outdated_leader() {
+            status.collect_machines(&credentials).await;
+        } else {
+            status.find_cut_off_machines(&credentials).await;
         }
+        Ok(status)
     })
 }
 

@@ -129,7 +129,7 @@ pub use status::notes::report_failure;
 pub use status::{Health, Instance, Status};
 pub use transport::Packet;
 #[doc(hidden)]
-pub use vitals::{MachineVitals, Vitals};
+pub use vitals::{MachineVitals, Survey, Vitals};
 pub use wal_sender::KEEPALIVE_INTERVAL;
 pub use watched::Watched;
 

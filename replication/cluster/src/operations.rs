@@ -14,6 +14,7 @@ use crate::command::WARNING;
 use crate::error::Refusal;
 use crate::handshake::{Answer, Request, Transfer};
 use crate::leader_lookup::LEADER_WAIT;
+use crate::links::host_of;
 use crate::peer_listener::{PeerListener, holds_within};
 use crate::placement::{self, TOO_EARLY, ask_any, error_text};
 use crate::status::{Status, probe};
@@ -194,11 +195,20 @@ impl PeerListener {
             let status =
                 placement::status_of(self.connector()?, &set.addresses()).await.unwrap_or_else(|| Status::silent(set));
             let Some(reason) = status.why_no_leader() else { return Ok(status) };
-            if !status.has_majority() || Instant::now() > deadline {
+            if Instant::now() > deadline || !status.has_majority() && !self.is_starting(set, &status).await {
                 return Err(format!("cannot {action}: replica set {} has no leader. {reason}", set.name()));
             }
             sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Returns whether a running instance has yet to start its shard of this replica set.
+    async fn is_starting(&self, set: &ReplicaSet, status: &Status) -> bool {
+        let is_offline = |address: &&String| !status.instances.iter().any(|it| it.online && it.address == **address);
+        let addresses = set.addresses();
+        let shards = addresses.iter().filter(|address| host_of(address) != *address).filter(is_offline);
+        let hosts = Vec::from_iter(shards.map(|address| host_of(address).to_owned()));
+        !probe::local_reports(&self.credentials, &hosts).await.is_empty()
     }
 
     /// Sends a command to the leader of a tier's replica set.

@@ -34,7 +34,7 @@ use crate::snapshot::Received;
 use crate::status::Status;
 use crate::transport::{Packet, Transport};
 use crate::version::Versions;
-use crate::vitals::{LastStall, MachineVitals};
+use crate::vitals::{LastStall, Survey};
 use crate::{Error, TICK};
 
 /// Ticks for which a leader retains log entries for a member that fetches a snapshot: one hour.
@@ -60,7 +60,7 @@ pub struct Replica {
     pub(crate) catalog_lease: CatalogLease,
     pub(crate) versions: Versions,
     pub(crate) last_stall: LastStall,
-    pub(crate) survey: RefCell<Arc<[MachineVitals]>>,
+    pub(crate) survey: RefCell<Arc<Survey>>,
     /// The lease as the leader's reader cores see it.
     shared_lease: RefCell<Option<Arc<SharedLease>>>,
     /// A received snapshot supersedes the engines and the log, so the replica takes no further part in Raft.

@@ -3,11 +3,11 @@
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use cairn_base::seam::SteadyTime;
-use cairn_sql_session::{ClusterVersion, stored_cluster_version};
+use cairn_sql_session::{ClusterVersion, stored_cluster_version, stored_replica_sets};
 use tokio::time::sleep;
 
 use crate::clock_guard::{self, ClockGuard, SystemClocks};
@@ -32,6 +32,45 @@ impl LastStall {
     }
 }
 
+/// A sync of a hosted arbiter. It blocks the arbiter's thread, so the other members of the process report its wait.
+pub(crate) struct PendingSync(Instant);
+
+impl PendingSync {
+    fn all() -> MutexGuard<'static, Vec<Instant>> {
+        static STARTS: Mutex<Vec<Instant>> = Mutex::new(Vec::new());
+        STARTS.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn during<T>(sync: impl FnOnce() -> T) -> T {
+        let pending = Self(Instant::now());
+        Self::all().push(pending.0);
+        sync()
+    }
+
+    fn longest_wait() -> Duration {
+        Self::all().iter().min().map(Instant::elapsed).unwrap_or_default()
+    }
+}
+
+impl Drop for PendingSync {
+    fn drop(&mut self) {
+        let mut all = Self::all();
+        if let Some(position) = all.iter().position(|start| *start == self.0) {
+            all.swap_remove(position);
+        }
+    }
+}
+
+/// What the catalog leader has last found out about the cluster.
+#[derive(Debug, Default)]
+#[doc(hidden)]
+pub struct Survey {
+    /// All machines.
+    pub machines: Vec<MachineVitals>,
+    /// The name of each replica set, and whether it has data that is not served.
+    pub unavailable_sets: Vec<(String, bool)>,
+}
+
 /// The measurements that `cairn status` and the metrics show for one member.
 #[derive(Clone, Debug)]
 pub struct Vitals {
@@ -45,8 +84,9 @@ pub struct Vitals {
     pub has_catalog_lease: Option<bool>,
     /// The cluster version, as far as it knows.
     pub cluster_version: u32,
-    /// On the catalog leader: the last survey of all machines.
-    pub machines: Arc<[MachineVitals]>,
+    /// Empty except on the catalog leader.
+    #[doc(hidden)]
+    pub survey: Arc<Survey>,
 }
 
 /// The parts of a machine's line in `cairn status` that need attention.
@@ -70,13 +110,14 @@ impl Replica {
     /// Returns this member's current measurements.
     #[doc(hidden)]
     pub fn vitals(&self) -> Vitals {
+        let own_wait = TICK.saturating_mul(self.group().disk_wait_ticks().try_into().unwrap_or(u32::MAX));
         Vitals {
-            disk_wait: TICK.saturating_mul(self.group().disk_wait_ticks().try_into().unwrap_or(u32::MAX)),
+            disk_wait: own_wait.max(PendingSync::longest_wait()),
             clock_step: SteadyTime::system_lead(),
             broken_links: links::broken().len(),
             has_catalog_lease: self.catalog_lease.is_valid(),
             cluster_version: self.versions.required().0,
-            machines: if self.core().is_some() { self.survey.borrow().clone() } else { Arc::default() },
+            survey: if self.core().is_some() { self.survey.borrow().clone() } else { Arc::default() },
         }
     }
 }
@@ -87,13 +128,16 @@ impl PeerListener {
         loop {
             let sets = self.replica.core().map_or(0, |core| core.replica_sets().len() as u32);
             sleep(SURVEY_INTERVAL.max(SURVEY_INTERVAL_PER_SET * sets)).await;
-            let mut machines = Arc::default();
+            let mut survey = Survey::default();
             if self.database.is_none() && self.replica.core().is_some() {
                 let mut status = self.status(true).await;
                 status.collect_machines(&self.credentials).await;
-                machines = status.machine_vitals().collect();
+                survey = Survey {
+                    machines: status.machine_vitals().collect(),
+                    unavailable_sets: status.unavailable_sets().collect(),
+                };
             }
-            self.replica.survey.replace(machines);
+            self.replica.survey.replace(Arc::new(survey));
         }
     }
 }
@@ -159,5 +203,10 @@ pub(crate) fn known_members(replica: &Replica) -> Vec<String> {
     addresses.extend(replica.group().members().present().map(|member| member.peer.clone()));
     let sets = replica.core().map(|core| core.replica_sets()).or_else(|| replica.router.accepted.replica_sets());
     addresses.extend(sets.iter().flat_map(|sets| sets.iter()).flat_map(|set| set.addresses()));
+    // A coordinator without clients does not reload its catalog, so a follower also reads its own replica.
+    if replica.core().is_none() && !replica.group().is_arbiter() {
+        let stored = replica.with_shard(stored_replica_sets).and_then(Result::ok);
+        addresses.extend(stored.iter().flatten().flat_map(|set| set.addresses()));
+    }
     addresses
 }

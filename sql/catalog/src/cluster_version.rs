@@ -53,6 +53,7 @@ features! {
     9 UNUSED_COPIES "concurrent DDL on shards"
     10 TIMESTAMP_LEAD "recovery from timestamps in the future"
     10 ADVANCING_SNAPSHOTS "one snapshot for the queries of a SERIALIZABLE block"
+    10 MACHINE_REPORTS "the state of every machine in status and metrics"
 }
 
 #[derive(Serialize, Deserialize)]

@@ -91,6 +91,8 @@ pub use cairn_sql_exec::core::cluster_sessions::{InstanceReport, SessionReport, 
 pub use cairn_sql_exec::core::dirty_bytes::DirtyBytes;
 pub use cairn_sql_exec::core::reader::CatalogSnapshot;
 pub use cairn_sql_exec::core::replica_sets::PeerConnection;
+#[doc(hidden)]
+pub use cairn_sql_exec::core::replica_sets::stored_replica_sets;
 pub use cairn_sql_exec::core::standby::OpenFollowerError;
 pub use cairn_sql_exec::core::{CoreConfig, EngineEntry, LocalFuture, from_postgres_micros, to_postgres_micros};
 pub use cairn_sql_exec::failure::Failure;

@@ -19,6 +19,7 @@ use crate::status::Status;
 use crate::storage::wal_options;
 use crate::transport::{Transport, packet};
 use crate::version::ReporterRelease;
+use crate::vitals::PendingSync;
 use crate::{Error, TICK};
 
 /// An open hosted arbiter.
@@ -174,7 +175,7 @@ impl Voter {
         }
         let has_written = self.log.with(|wal| wal.synced().next() < wal.next_index());
         if has_written {
-            self.log.with(Wal::sync)?;
+            PendingSync::during(|| self.log.with(Wal::sync))?;
         }
         Ok(has_entries || has_written)
     }
@@ -184,7 +185,7 @@ impl Voter {
         let (log, mut group) = (&self.log, self.group.borrow_mut());
         log.checkpointed(log.since_checkpoint());
         let written = group.compact(0, &mut GroupJournal { log, group: GROUP })?;
-        let (synced, from) = (log.with(Wal::sync)?, LogIndex::from(group.needed_from(written)));
+        let (synced, from) = (PendingSync::during(|| log.with(Wal::sync))?, LogIndex::from(group.needed_from(written)));
         self.note.write(Noted { synced, from })?;
         log.with(|wal| wal.truncate_before(from))?;
         Ok(())

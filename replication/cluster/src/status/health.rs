@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use super::{Instance, Status};
+use crate::hosted_arbiter::is_hosted;
 
 /// The condition of a replica set or of the whole cluster, from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
@@ -28,12 +29,16 @@ pub(super) struct Problem {
 impl Status {
     /// Returns the health of the cluster whose primary replica set this is.
     pub(crate) fn health(&self) -> Health {
-        let of_set = |set: &Status| {
-            let health = set.problem(&[])?.health;
-            Some(if set.holds_no_rows { health.min(Health::Degraded) } else { health })
-        };
+        let of_set =
+            |set: &Status| set.own_health().min(if set.holds_no_rows { Health::Degraded } else { Health::Unavailable });
         let others = self.cluster_problems().map(|problem| problem.health);
-        self.replica_sets().filter_map(of_set).chain(others).max().unwrap_or(Health::Healthy)
+        self.replica_sets().map(of_set).chain(others).max().unwrap_or(Health::Healthy)
+    }
+
+    /// Returns the health of this replica set alone. A stalled disk that it can spare is listed as its machine's problem.
+    pub(super) fn own_health(&self) -> Health {
+        let of_disks = if self.instances.iter().any(|it| it.is_stalled) { Health::Degraded } else { Health::Healthy };
+        self.problem(&[]).map_or(of_disks, |problem| problem.health)
     }
 
     /// Returns why this replica set has no leader, or `None` if it has one.
@@ -45,6 +50,11 @@ impl Status {
     pub(super) fn problem(&self, sets: &[Self]) -> Option<Problem> {
         let offline = self.offline();
         let (code, health, message) = match () {
+            () if self.has_majority() && !self.can_commit() => {
+                let stalled = self.machine_names(|instance| instance.votes && instance.is_stalled);
+                let message = format!("{offline}Commits wait for a stalled disk, which the majority needs: {stalled}.");
+                ("disk_stalled", Health::Unavailable, message)
+            }
             () if self.leader.is_empty() || !self.has_majority() => return Some(self.leaderless()),
             () if self.is_closed => {
                 let remedy = if offline.is_empty() { "try again shortly" } else { "start those instances again" };
@@ -52,11 +62,15 @@ impl Status {
                 ("starting", Health::Unavailable, message)
             }
             () if !offline.is_empty() => {
-                let remedy = "Start them again, or remove those that are permanently lost with `cairn expel`.";
+                let stopped = self.machine_names(|instance| !instance.is_running() && !is_hosted(&instance.address));
+                let remedy = match stopped.is_empty() {
+                    true => "The cluster replaces an arbiter if another instance can host one.".to_owned(),
+                    false => format!("Start {stopped} again, or remove what is permanently lost with `cairn expel`."),
+                };
                 ("instances_offline", Health::Degraded, format!("{offline}{remedy}"))
             }
-            () if self.replicas_online() < self.copies_wanted => {
-                let count = format!("{} of {} replicas", self.replicas_online(), self.copies_wanted);
+            () if self.replicas_running() < self.copies_wanted => {
+                let count = format!("{} of {} replicas", self.replicas_running(), self.copies_wanted);
                 ("under_replicated", Health::Degraded, format!("{count}: {}", self.how_to_add_replicas(sets)))
             }
             () => return None,
@@ -113,7 +127,8 @@ impl Status {
                 ),
             ),
             () => {
-                let survivor = self.most_advanced.as_ref().or(Some(&self.leader)).filter(|name| !name.is_empty());
+                let survivor = self.most_advanced.as_ref().or(Some(&self.leader));
+                let survivor = self.instances.iter().find(|it| Some(&it.name) == survivor).map(Instance::machine);
                 let remedy = survivor.map_or_else(
                     || "restore a backup".to_owned(),
                     |name| format!("stop {name} and run `cairn recover` on its data directory; `cairn recover --plan` lists all steps"),
@@ -133,7 +148,7 @@ impl Status {
         if self.is_leaving {
             return "it is being removed, and its rows move to other replica sets.".to_owned();
         }
-        if self.replicas_online() + joining.len() >= self.copies_wanted {
+        if self.replicas_running() + joining.len() >= self.copies_wanted {
             return format!("waiting for {} to catch up.", joining.join(", "));
         }
         if self.instances.iter().any(|instance| crate::hosted::shard_number(&instance.address).is_some()) {
@@ -147,7 +162,7 @@ impl Status {
             remedy += &format!(" They need --tier {tier}.");
         }
         let needs_replica =
-            |set: &&Self| set.tier() == tier && !set.holds_no_rows && set.replicas_online() < set.copies_wanted;
+            |set: &&Self| set.tier() == tier && !set.holds_no_rows && set.replicas_running() < set.copies_wanted;
         if self.holds_no_rows {
             remedy += " It receives no rows until it is complete.";
             if let Some(other) = sets.iter().filter(|set| !set.is_leaving).find(needs_replica) {
@@ -163,7 +178,7 @@ impl Status {
     /// Returns the number of running voters, and of all voters.
     fn voters(&self) -> (usize, usize) {
         let voters = || self.instances.iter().filter(|instance| instance.votes);
-        (voters().filter(|instance| instance.online).count(), voters().count())
+        (voters().filter(|instance| instance.is_running()).count(), voters().count())
     }
 
     /// Returns whether more than half of the voters are running.
@@ -172,9 +187,26 @@ impl Status {
         2 * running > voters
     }
 
+    fn can_commit(&self) -> bool {
+        2 * self.instances.iter().filter(|instance| instance.confirms_commits()).count() > self.voters().1
+    }
+
+    fn replicas_running(&self) -> usize {
+        self.instances.iter().filter(|instance| instance.votes && !instance.arbiter && instance.is_running()).count()
+    }
+
+    /// Lists the machines of the selected members, which are what an operator starts, stops and expels.
+    fn machine_names(&self, selected: impl Fn(&Instance) -> bool) -> String {
+        Vec::from_iter(self.instances.iter().filter(|instance| selected(instance)).map(Instance::machine)).join(", ")
+    }
+
     /// Returns a sentence that names the offline instances, followed by a space. Empty if there are none.
     fn offline(&self) -> String {
-        let names = self.names(|instance| !instance.online);
+        let name = |instance: &Instance| match is_hosted(&instance.address) {
+            true => format!("the arbiter on {}", instance.machine()),
+            false => instance.name.clone(),
+        };
+        let names = Vec::from_iter(self.instances.iter().filter(|instance| !instance.is_running()).map(name));
         if names.is_empty() { String::new() } else { format!("Not reached: {}. ", names.join(", ")) }
     }
 

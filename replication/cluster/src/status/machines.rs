@@ -139,6 +139,39 @@ impl Status {
         let asked = self.members().filter(|member| !is_hosted(&member.address)).map(|member| member.address.clone());
         let answers = ask_all(credentials, &Vec::from_iter(asked), SteadyTime::system_micros).await;
         self.machines = self.merge_reports(answers);
+        let stalled =
+            Vec::from_iter(self.machines.iter().filter(|it| it.stalled_for().is_some()).map(|it| &it.address));
+        for member in self.instances.iter_mut().chain(self.sets.iter_mut().flat_map(|set| &mut set.instances)) {
+            member.is_stalled = stalled.iter().any(|address| *address == member.host());
+        }
+    }
+
+    /// Returns whether the leader's release sends neither the machines nor the cluster version.
+    pub(crate) fn has_outdated_leader(&self) -> bool {
+        !self.leader.is_empty() && !self.release.version().has(Feature::MACHINE_REPORTS)
+    }
+
+    /// Asks the machines that did not answer the leader. One that answers now is not lost, and must not be replaced.
+    pub(crate) async fn find_cut_off_machines(&mut self, credentials: &Credentials) {
+        let silent = || self.machines.iter().filter(|machine| !machine.responds);
+        let reports = probe::local_reports(credentials, &Vec::from_iter(silent().map(|it| it.address.clone()))).await;
+        // Another cluster may use the address of a former member.
+        let is_member = |report: &Self| {
+            let is_own = |set: &Self| set.number == report.number || set.number.is_empty() && set.has(&report.reporter);
+            self.replica_sets().any(is_own) && silent().any(|machine| machine.name == report.reporter)
+        };
+        self.cut_off = reports.into_iter().filter(is_member).map(|report| report.reporter).collect();
+    }
+
+    pub(super) fn cut_off_note(&self) -> Option<String> {
+        (!self.cut_off.is_empty()).then(|| {
+            format!(
+                "These are running, but {} cannot reach them: {}. Check the network. Do not expel them, and do not run \
+                 `cairn recover` while they run.",
+                self.leader,
+                self.cut_off.join(", ")
+            )
+        })
     }
 
     fn merge_reports(&self, answers: Vec<(String, Option<TimedReport>)>) -> Vec<Machine> {
@@ -184,7 +217,7 @@ impl Status {
     pub(super) fn depend_on(&self, machine: &Machine) -> Vec<String> {
         let stops = |set: &Self| {
             let voters = || set.instances.iter().filter(|member| member.votes);
-            let others = || voters().filter(|member| member.online && member.host() != machine.address);
+            let others = || voters().filter(|member| member.confirms_commits() && member.host() != machine.address);
             let survives = 2 * others().count() > voters().count() && others().any(|member| !member.arbiter);
             !survives && voters().any(|member| member.online && member.host() == machine.address)
         };
@@ -201,6 +234,12 @@ impl Status {
             lacks_lease: machine.lacks_lease(),
             needed_by: self.depend_on(machine).len(),
         })
+    }
+
+    /// Returns the name of each replica set, and whether it makes the cluster unavailable.
+    pub(crate) fn unavailable_sets(&self) -> impl Iterator<Item = (String, bool)> {
+        self.named_replica_sets()
+            .map(|(name, set)| (name, set.own_health() == Health::Unavailable && !set.holds_no_rows))
     }
 
     pub(super) fn machine_problems(&self) -> Vec<Problem> {
@@ -245,21 +284,27 @@ impl Status {
 
     /// Says which machines an upgrade waits for, and which features wait with it.
     pub(super) fn upgrade_note(&self) -> Option<String> {
-        let (version, waiting) = (self.cluster_version?, self.waiting_features());
+        let waiting = self.waiting_features();
+        let version = self.cluster_version.map_or_else(
+            || "an earlier version".to_owned(),
+            |version| format!("version {version} of {}", ClusterVersion::CURRENT),
+        );
         let awaited = self.machines.iter().filter(|machine| machine.is_outdated() || !machine.responds);
         let awaited = Vec::from_iter(awaited.map(|machine| machine.name.as_str())).join(", ");
         (!waiting.is_empty() && !awaited.is_empty()).then(|| {
             format!(
-                "Upgrade in progress: the cluster has version {version} of {} until these run this release: {awaited}. \
+                "Upgrade in progress: the cluster has {version} until these run this release: {awaited}. \
                  Waiting for that: {}.",
-                ClusterVersion::CURRENT,
                 waiting.join("; ")
             )
         })
     }
 
     pub(super) fn waiting_features(&self) -> Vec<&'static str> {
-        let waits = |feature: &&Feature| self.cluster_version.is_some_and(|version| !version.has(**feature));
+        // The version of an outdated leader is unknown, but has this bound.
+        let has_begun = self.has_outdated_leader() && self.machines.iter().any(|machine| machine.report().is_some());
+        let version = self.cluster_version.or(has_begun.then(|| ClusterVersion::before(Feature::MACHINE_REPORTS)));
+        let waits = |feature: &&Feature| version.is_some_and(|version| !version.has(**feature));
         Feature::ALL.iter().filter(waits).map(|feature| feature.name).collect()
     }
 }

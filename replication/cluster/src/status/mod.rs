@@ -102,6 +102,12 @@ pub struct Status {
     /// The cluster version, if the leader's release has one.
     #[serde(default)]
     pub(crate) cluster_version: Option<ClusterVersion>,
+    /// The machines that answer the command, but not the leader.
+    #[serde(skip)]
+    cut_off: Vec<String>,
+    /// Without a leader: the addresses of silent machines whose replica sets no running instance has described.
+    #[serde(skip)]
+    unlisted: Vec<String>,
 }
 
 /// The status of one member.
@@ -122,6 +128,35 @@ pub struct Instance {
     pub(crate) online: bool,
     /// The last log index that it is known to have.
     matched: Option<u64>,
+    /// Its machine responds, but completes no sync. Such a member is offline for Raft once it has to store a new term.
+    #[serde(default)]
+    is_stalled: bool,
+}
+
+impl Instance {
+    /// Returns the name of the machine that runs this member.
+    fn machine(&self) -> &str {
+        let host = match () {
+            () if is_hosted(&self.address) => self.name.rsplit_once('@').map(|(_, host)| host),
+            () if self.host() != self.address => self.name.rsplit_once('/').map(|(host, _)| host),
+            () => None,
+        };
+        host.unwrap_or(&self.name)
+    }
+
+    /// Returns its name in the text report. The stored name of a hosted arbiter is derived from that of its Raft group.
+    fn label(&self, set: &str) -> String {
+        if is_hosted(&self.address) { format!("{set}@{}", self.machine()) } else { self.name.clone() }
+    }
+
+    fn is_running(&self) -> bool {
+        self.online || self.is_stalled
+    }
+
+    /// Returns whether it counts towards the majority of a commit now.
+    fn confirms_commits(&self) -> bool {
+        self.votes && self.online && !self.is_stalled
+    }
 }
 
 impl Status {
@@ -153,6 +188,7 @@ impl Status {
                 failure_domain: format_domain(&member.failure_domain),
                 online: progress.is_some_and(|progress| progress.active),
                 matched: progress.map(|progress| progress.matched).filter(|matched| *matched > 0),
+                is_stalled: false,
             }
         };
         Self {
@@ -182,6 +218,7 @@ impl Status {
             failure_domain: format_domain(&instance.failure_domain),
             online: false,
             matched: None,
+            is_stalled: false,
         };
         let instances = set.instances.iter().map(instance).collect();
         let (is_leaving, is_awaited) = (set.leaves, set.is_awaited());
@@ -218,7 +255,7 @@ impl Status {
         self.instances.iter().any(|instance| instance.name == name)
     }
 
-    /// Returns the name of the instance with this name or UUID. External replica sets have names of their own, and are
+    /// Returns the name of the instance with this name, label or UUID. External replica sets have names of their own, and are
     /// not searched.
     pub(crate) fn find_instance<'a>(&'a self, wanted: &'a str) -> Option<&'a str> {
         let sets = || self.replica_sets().filter(|set| !set.is_external);
@@ -227,7 +264,11 @@ impl Status {
                 |number| instance_uuid(&set.number, number).is_some_and(|it| it.eq_ignore_ascii_case(wanted));
             set.instances.iter().find(|one| one.number != 0 && has_uuid(one.number)).map(|one| one.name.as_str())
         };
-        sets().any(|set| set.has(wanted)).then_some(wanted).or_else(|| sets().find_map(by_uuid))
+        let by_label = |(name, set): (String, &'a Self)| {
+            set.instances.iter().find(|one| !set.is_external && one.label(&name) == wanted).map(|one| one.name.as_str())
+        };
+        let by_name = sets().any(|set| set.has(wanted)).then_some(wanted);
+        by_name.or_else(|| sets().find_map(by_uuid)).or_else(|| self.named_replica_sets().find_map(by_label))
     }
 
     /// Returns the peer address of the leader.

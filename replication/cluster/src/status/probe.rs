@@ -10,6 +10,8 @@ use tokio::time::timeout;
 use super::Status;
 use crate::credentials::Credentials;
 use crate::handshake::{Answer, Request, dial};
+use crate::links::host_of;
+use crate::vitals::STALL;
 
 /// An instance that takes longer to answer counts as offline.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
@@ -48,11 +50,14 @@ pub(crate) async fn replica_set(credentials: &Credentials, addresses: &[String])
 pub(crate) async fn cluster(credentials: &Credentials, peer: &str) -> Option<Status> {
     let (mut visited, mut next) = (BTreeSet::new(), vec![peer.to_owned()]);
     let (mut groups, mut first) = (BTreeMap::<String, Vec<Status>>::new(), None);
+    let mut machines = BTreeSet::new();
     while !next.is_empty() {
         visited.extend(next.iter().cloned());
         let reports = local_reports(credentials, &next).await;
         first = first.or_else(|| Some(reports.first()?.number.clone()));
         let known = BTreeSet::from_iter(reports.iter().flat_map(Status::known_addresses));
+        let members = reports.iter().flat_map(|report| &report.machine).flat_map(|machine| &machine.members);
+        machines.extend(members.map(|address| host_of(address).to_owned()));
         next = known.into_iter().filter(|address| !visited.contains(address)).collect();
         reports.into_iter().for_each(|report| groups.entry(report.number.clone()).or_default().push(report));
     }
@@ -75,7 +80,9 @@ pub(crate) async fn cluster(credentials: &Credentials, peer: &str) -> Option<Sta
         }
     }
     sets.sort_by(|one, other| one.cluster.cmp(&other.cluster));
-    Some(Status { sets, ..primary.unwrap_or_else(|| Status::unknown(cluster)) })
+    let status = Status { sets, ..primary.unwrap_or_else(|| Status::unknown(cluster)) };
+    machines.retain(|address| status.members().all(|member| member.address != *address));
+    Some(Status { unlisted: Vec::from_iter(machines), ..status })
 }
 
 /// Returns the leader's report if there is one, or else the membership as the most advanced instance knows it.
@@ -86,10 +93,13 @@ fn merge(mut reports: Vec<Status>) -> Option<Status> {
     }
     reports.sort_by_key(|report| (report.last_term, report.last));
     let running: Vec<(String, u64)> = reports.iter().map(|report| (report.reporter.clone(), report.last)).collect();
+    let has_stalled = |report: &&Status| report.machine.as_ref().is_some_and(|machine| machine.disk_wait >= STALL);
+    let stalled = Vec::from_iter(reports.iter().filter(has_stalled).map(|report| report.reporter.clone()));
     let mut merged = Status { term, leader: String::new(), ..reports.pop()? };
     for instance in &mut merged.instances {
         instance.matched = running.iter().find(|(name, _)| *name == instance.name).map(|(_, last)| *last);
         instance.online = instance.matched.is_some();
+        instance.is_stalled = stalled.contains(&instance.name);
         if instance.role == "leader" {
             "follower".clone_into(&mut instance.role);
         }

@@ -4,15 +4,15 @@ use std::fmt::Write;
 
 use serde_json::{Map, Value, json};
 
-use super::health::{Health, Problem};
+use super::health::Problem;
 use super::machines::{Machine, MachineReport};
 use super::{Instance, Status, UNKNOWN, copies};
 use crate::links::host_of;
 
 /// Changes only if a field is removed or changes its meaning.
 const JSON_VERSION: u32 = 1;
-const COLUMNS: [&str; 8] =
-    ["instance", "role", "state", "behind", "iproto address", "pg address", "tier", "replica set"];
+const COLUMNS: [&str; 9] =
+    ["instance", "role", "state", "behind", "iproto address", "pg address", "tier", "replica set", "hosted by"];
 const MACHINE_COLUMNS: [&str; 8] = ["machine", "release", "leads", "disk", "clock", "links", "lease", "can stop"];
 const TIERS_NOT_LISTED: &str =
     "Replica sets of tiers may be missing from this list: only the leader of the primary replica set knows them all.";
@@ -24,22 +24,37 @@ impl Status {
         for (name, set) in self.named_replica_sets() {
             rows.extend(set.instances.iter().map(|instance| {
                 [
-                    instance.name.clone(),
+                    instance.label(&name),
                     instance.role.clone(),
-                    if instance.online { "online" } else { "offline" }.to_owned(),
+                    if instance.is_stalled {
+                        "stalled"
+                    } else if instance.online {
+                        "online"
+                    } else {
+                        "offline"
+                    }
+                    .to_owned(),
                     set.lag(instance).map_or_else(|| UNKNOWN.to_owned(), |lag| lag.to_string()),
                     crate::hosted_arbiter::split_address(&instance.address).0.to_owned(),
                     instance.clients.clone(),
-                    instance.tier.clone(),
+                    // An instance of the tier `default` may have been placed in `default_shards` or `cores`.
+                    if instance.arbiter || !set.cluster.contains('/') { &instance.tier } else { set.tier() }.to_owned(),
                     name.clone(),
+                    if instance.host() == instance.address { "" } else { instance.machine() }.to_owned(),
                 ]
             }));
+        }
+        if self.members().all(|member| member.host() == member.address) {
+            rows[0][COLUMNS.len() - 1].clear();
         }
         let mut text = match self.leader.is_empty() {
             true => format!("cluster {}, no leader elected\n\n", self.cluster),
             false => format!("cluster {}, led by {} in term {}\n\n", self.cluster, self.leader, self.term),
         };
         text += &table(&rows);
+        if !self.sets.is_empty() {
+            let _ = writeln!(text, "\n{} is the primary replica set, which stores the catalog.", self.primary_name());
+        }
         if self.machines.len() > 1 {
             let rows = self.machines.iter().map(|machine| self.machine_row(machine));
             let _ = write!(
@@ -74,7 +89,7 @@ impl Status {
                 "name": name,
                 "tier": set.tier(),
                 "primary": position == 0,
-                "state": set.problem(&[]).map_or(Health::Healthy, |problem| problem.health),
+                "state": set.own_health(),
                 "leader": has_leader.then_some(&set.leader),
                 "term": (set.term > 0).then_some(set.term),
                 "replication_factor": (set.copies_wanted > 0).then_some(set.copies_wanted),
@@ -157,6 +172,8 @@ impl Status {
         let failure_domain: Map<String, Value> = pairs.map(|(key, value)| (key.to_owned(), value.into())).collect();
         json!({
             "name": instance.name,
+            "machine": instance.machine(),
+            "hosted": instance.host() != instance.address,
             "tier": instance.tier,
             "role": (instance.role != UNKNOWN).then_some(&instance.role),
             "voter": (instance.role != UNKNOWN).then_some(instance.votes),
@@ -180,7 +197,7 @@ impl Status {
 
     fn all_notes(&self) -> Vec<String> {
         let incomplete = self.leader.is_empty().then(|| TIERS_NOT_LISTED.to_owned());
-        self.notes.iter().cloned().chain(self.upgrade_note()).chain(incomplete).collect()
+        self.notes.iter().cloned().chain(self.cut_off_note()).chain(self.upgrade_note()).chain(incomplete).collect()
     }
 
     fn verdict(&self) -> String {

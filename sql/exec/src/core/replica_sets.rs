@@ -15,6 +15,7 @@ use cairn_sql_types::SqlError;
 use cairn_txn::{Shard, Txn};
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use crate::core::access::read_committed;
 use crate::core::{Core, CoreConfig, LocalFuture};
 use crate::failure::serialization_failure;
 use crate::transaction::in_doubt::is_cluster_id;
@@ -26,6 +27,12 @@ const REMOTE_NAME_PREFIX: &str = "cairn_";
 pub trait PeerConnection: AsyncRead + AsyncWrite + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin> PeerConnection for T {}
+
+/// Reads the stored replica sets. This also works on a follower.
+#[doc(hidden)]
+pub fn stored_replica_sets(shard: &mut Shard) -> Result<Vec<ReplicaSet>, SqlError> {
+    read_committed(shard, replica_sets::read)
+}
 
 /// Returns the `bucket_count` with which a tier that stores rows is configured.
 #[doc(hidden)]

@@ -8,6 +8,7 @@ mod network;
 mod network_partitions;
 mod sequences;
 mod sick_machines;
+mod status_advice;
 mod transfers;
 pub(crate) mod upgrade;
 

@@ -19,7 +19,7 @@ const ALL: [usize; 4] = [0, 1, 2, 3];
 const RETRYABLE: [&str; 8] = ["40001", "40P01", "40003", "08000", "08006", "57P01", "57P03", "lost"];
 /// The newest commit timestamp, in seconds since 1970.
 const TIMESTAMP: &str = "cairn_tx() / 4096e6 + 946684800";
-const STALL: Fault = Fault { operation: "sync", answer: "stall", first: 1, count: 0, pattern: "*" };
+pub(super) const STALL: Fault = Fault { operation: "sync", answer: "stall", first: 1, count: 0, pattern: "*" };
 
 fn parameters(instance: usize) -> Vec<String> {
     let own = [format!("instance.name=i{}", instance + 1), "instance.cores=1".to_owned()];
@@ -27,7 +27,7 @@ fn parameters(instance: usize) -> Vec<String> {
     own.into_iter().chain(founder.into_iter().filter(|_| instance == 0).map(str::to_owned)).collect()
 }
 
-fn start_locally() -> (Cluster, Vec<Faults>) {
+pub(super) fn start_locally() -> (Cluster, Vec<Faults>) {
     let (mut cluster, mut faults) = (Cluster::default(), Vec::new());
     for number in ALL {
         let mut instance = cluster.another(2);
@@ -43,7 +43,7 @@ fn start_locally() -> (Cluster, Vec<Faults>) {
     (cluster, faults)
 }
 
-fn start_in(network: &Network) -> Cluster {
+pub(super) fn start_in(network: &Network) -> Cluster {
     let start = |number| network.start(number, &Vec::from_iter(parameters(number).iter().map(String::as_str)));
     let cluster = Cluster { instances: ALL.map(start).into(), peers: Vec::new() };
     fill(&cluster, || status_in(network, 0));
@@ -62,16 +62,16 @@ fn fill(cluster: &Cluster, status: impl Fn() -> Value) {
     cluster.connect(0).ok("create table note (id int)");
 }
 
-fn status(cluster: &Cluster, instance: usize) -> Value {
+pub(super) fn status(cluster: &Cluster, instance: usize) -> Value {
     serde_json::from_str(&cluster.ask(instance, &["status", "--json"]).unwrap_or_default()).unwrap_or_default()
 }
 
-fn status_in(network: &Network, instance: usize) -> Value {
+pub(super) fn status_in(network: &Network, instance: usize) -> Value {
     serde_json::from_str(&network.ask(instance, &["status", "--json"])).unwrap_or_default()
 }
 
 /// Returns the position of the instance that leads a replica set.
-fn leader_of(status: &Value, set: &str) -> usize {
+pub(super) fn leader_of(status: &Value, set: &str) -> usize {
     let machines = status["machines"].as_array().expect("a leader has answered");
     let leader =
         machines.iter().find(|machine| machine["leads"].as_array().is_some_and(|sets| sets.contains(&set.into())));
@@ -81,7 +81,7 @@ fn leader_of(status: &Value, set: &str) -> usize {
 
 /// Waits until the status has a problem with this code, whose message names these instances.
 #[track_caller]
-fn until_reported(status: impl Fn() -> Value, code: &str, instances: &[usize]) {
+pub(super) fn until_reported(status: impl Fn() -> Value, code: &str, instances: &[usize]) {
     let names = |message: &str| instances.iter().all(|instance| message.contains(&format!("i{}", instance + 1)));
     let matches = |problem: &Value| problem["code"] == code && problem["message"].as_str().is_some_and(names);
     eventually(60, code, || status()["problems"].as_array().is_some_and(|problems| problems.iter().any(matches)));
@@ -232,8 +232,7 @@ fn one_command_plans_the_recovery_of_all_replica_sets() {
     eventually(60, "all replicas are current", || {
         !cluster.status().lines().any(|line| line.contains(" online ") && !line.contains(" online  0 "))
     });
-    let host_of_arbiter =
-        if cluster.status().contains("@i3  ") && cluster.status().contains("demo@i3") { 2 } else { 3 };
+    let host_of_arbiter = if cluster.status().contains("default_1@i3") { 2 } else { 3 };
     [0, host_of_arbiter].into_iter().for_each(|lost| cluster.instances[lost].kill());
     let plan = cluster.ask(1, &["recover", "--plan"]).expect("a plan");
     println!("{plan}");

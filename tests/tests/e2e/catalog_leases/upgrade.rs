@@ -123,10 +123,10 @@ fn upgrade_with_way_back(names: &[&str], schema: &str) {
         if instance == 0 {
             break;
         }
-        if instance < 3 {
-            let status = cluster.status();
-            assert!(status.contains("Upgrade in progress") && status.contains(names[0]), "{status}");
-        }
+        // While the tiers are upgraded, the catalog leader runs the earlier release.
+        eventually(60, "the status names an instance that the upgrade waits for", || {
+            cluster.status().lines().any(|line| line.starts_with("Upgrade in progress") && line.contains(names[0]))
+        });
         restart(&mut cluster, instance, old.clone(), false);
         restart(&mut cluster, instance, server::binary(), true);
     }
