@@ -302,3 +302,45 @@ fn older_snapshots_miss_no_returned_row() {
         until_balanced(run);
     });
 }
+
+/// A move that begins during an upgrade has its position in the catalog, and no cursors.
+#[test]
+fn rows_with_any_key_return_with_and_without_cursors() {
+    const TABLES: [(&str, &str); 3] = [
+        ("id text collate \"en-x-icu\", n int", "chr(65 + i % 26 + 32 * (i % 2)) || i, i"),
+        ("id numeric, n int", "nullif(i / 9, 3), nullif(i % 11, 0)"),
+        ("id float8, n int", "case when i % 30 = 0 then 'NaN' else 45 - i::float8 end, i"),
+    ];
+    for coordinators in [Coordinators::Everywhere, Coordinators::Upgrading] {
+        for (columns, row) in TABLES {
+            scripted(Swarm { coordinators, ..swarm() }, move |run| {
+                let mut admin = Session::open(run, COORDINATOR);
+                admin.ok(run, &format!("create table item ({columns}) distributed by (id, n) in tier hot"));
+                admin.ok(run, &format!("insert into item select {row} from generate_series(1, 120) i"));
+                let all = "select id, n from item order by 1, 2";
+                let before = (admin.ok(run, all), admin.ok(run, "table cairn_share"));
+                run.set_weight("hot/3", 10);
+                run_until_percent(run, &mut admin, 50);
+                run.cancel_rebalancing();
+                let mut admin = until_balanced(run);
+                assert_eq!((admin.ok(run, all), admin.ok(run, "table cairn_share")), before, "{columns}");
+            });
+        }
+    }
+}
+
+#[test]
+fn set_tier_back_cancels_a_move_between_tiers() {
+    scripted(swarm(), |run| {
+        let (mut admin, mut mover) = (Session::open(run, COORDINATOR), Session::open(run, COORDINATOR));
+        admin.ok(run, ITEMS);
+        let before = admin.ok(run, PLACES);
+        mover.send(run, "alter table item set tier cold distributed by (id)");
+        run_until_percent(run, &mut admin, 30);
+        admin.ok(run, "alter table item set tier hot distributed by (id)");
+        mover.receive(run).expect("the first statement stops waiting");
+        let mut admin = until_balanced(run);
+        assert_eq!(admin.ok(run, PLACES), before);
+        assert_eq!(admin.ok(run, "select count(*), sum(id) from item"), "90,4095");
+    });
+}

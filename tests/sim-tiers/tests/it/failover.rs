@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use cairn_sim_tiers::campaign::scripted;
 use cairn_sim_tiers::client::ClientError;
+use cairn_sim_tiers::pipe::HoldUp;
 use cairn_sim_tiers::run::{LeaderFault, Run};
 use cairn_sim_tiers::script::Session;
 use cairn_sim_tiers::swarm::{Coordinators, Swarm};
@@ -110,14 +111,11 @@ fn rollback_to_a_savepoint_reports_a_failed_move() {
         let mut client = Session::open(run, "hot/1 clients");
         client.ok(run, "begin; insert into item values (1)");
         client.ok(run, "savepoint early");
+        // The instance gets no lease from the next leader, so the session moves there with outdated table locks.
+        run.world.net.delay_requests("hot/1 leases", Some(HoldUp { words: "", time: 60 * SECOND }));
         run.restart(COORDINATOR);
-        run.run_for(2 * SECOND);
-        let mut admin = Session::open(run, COORDINATOR);
-        // The DDL cannot reach the session's instance, and waits out its lease.
-        run.set_paused("hot/1", true);
-        admin.ok(run, "alter table near add n int");
+        run.run_for(12 * SECOND);
         client.send(run, "rollback to early");
-        run.set_paused("hot/1", false);
         assert_eq!(client.receive(run), Err("40001".to_owned()));
     });
 }
