@@ -60,6 +60,15 @@ impl Datum {
             }
             (Datum::Float4(a), Datum::Float4(b)) => a.to_bits() == b.to_bits(),
             (Datum::Float8(a), Datum::Float8(b)) => a.to_bits() == b.to_bits(),
+            (Datum::Null, Datum::Null) => true,
+            (Datum::Bool(a), Datum::Bool(b)) => a == b,
+            (Datum::Int2(a), Datum::Int2(b)) => a == b,
+            (Datum::Int4(a), Datum::Int4(b)) | (Datum::Date(a), Datum::Date(b)) => a == b,
+            (Datum::Int8(a), Datum::Int8(b))
+            | (Datum::Timestamp(a), Datum::Timestamp(b))
+            | (Datum::Timestamptz(a), Datum::Timestamptz(b)) => a == b,
+            (Datum::Oid(a), Datum::Oid(b)) => a == b,
+            (Datum::Uuid(a), Datum::Uuid(b)) => a == b,
             (Datum::Text(_) | Datum::Bytea(_) | Datum::Array(_), _) => false,
             // These values are short, and their `Debug` output is exact.
             _ => format!("{self:?}") == format!("{other:?}"),

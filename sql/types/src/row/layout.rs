@@ -156,7 +156,7 @@ impl RowLayout {
     }
 
     /// Parses the row header.
-    #[inline]
+    #[inline(always)]
     pub fn parts<'a>(&self, row: &'a [u8]) -> Result<Parts<'a>, RowError> {
         let truncated = || RowError::Truncated { column: 0, length: row.len() };
         let head = row.first_chunk::<HEAD>().map(|head| u16::from_le_bytes(*head)).ok_or_else(truncated)?;
@@ -178,7 +178,7 @@ impl RowLayout {
     }
 
     /// Returns the stored representation of one column.
-    #[inline]
+    #[inline(always)]
     pub fn stored<'a>(&self, parts: &Parts<'a>, column: usize) -> Result<Stored<'a>, RowError> {
         if column >= parts.columns {
             return match column < self.len() {
@@ -201,7 +201,14 @@ impl RowLayout {
 
     /// Reads one column.
     pub fn decode_column(&self, row: &[u8], column: usize) -> Result<Datum, RowError> {
-        self.value(&self.parts(row)?, column)
+        let parts = self.parts(row)?;
+        match (self.stored(&parts, column)?, self.slots[column].field) {
+            (Stored::Bytes(&[a, b, c, d]), Field::Int4) => Ok(Datum::Int4(i32::from_le_bytes([a, b, c, d]))),
+            (Stored::Bytes(bytes), Field::Int8) if let Ok(bytes) = bytes.try_into() => {
+                Ok(Datum::Int8(i64::from_le_bytes(bytes)))
+            }
+            (stored, _) => self.decode(stored, column),
+        }
     }
 
     /// Reads some columns, appending them to `out` in the order asked for.
@@ -224,8 +231,14 @@ impl RowLayout {
     }
 
     /// Reads one column of a row whose header is already parsed.
+    #[inline]
     pub fn value(&self, parts: &Parts<'_>, column: usize) -> Result<Datum, RowError> {
-        match self.stored(parts, column)? {
+        self.decode(self.stored(parts, column)?, column)
+    }
+
+    #[inline]
+    fn decode(&self, stored: Stored<'_>, column: usize) -> Result<Datum, RowError> {
+        match stored {
             Stored::Null => Ok(Datum::Null),
             Stored::Missing => Ok(self.missing[column].clone()),
             Stored::Bytes(bytes) => self.slots[column].field.get(bytes).ok_or(RowError::Malformed { column }),
@@ -380,6 +393,7 @@ impl<'a> Parts<'a> {
         self.nulls.is_some_and(|bitmap| self.row[bitmap + column / 8] & (1 << (column % 8)) != 0)
     }
 
+    #[inline]
     fn end(&self, index: usize) -> usize {
         let at = self.ends + index * end_width(self.wide);
         match self.wide {
@@ -388,6 +402,7 @@ impl<'a> Parts<'a> {
         }
     }
 
+    #[inline]
     fn variable(&self, index: usize, column: usize) -> Result<&'a [u8], RowError> {
         let start = if index == 0 { 0 } else { self.end(index - 1) };
         let range = self.data + start..self.data + self.end(index);
@@ -397,6 +412,11 @@ impl<'a> Parts<'a> {
     /// Returns the row's bytes.
     pub(super) fn row(&self) -> &'a [u8] {
         self.row
+    }
+
+    /// Returns the offsets of the variable-width columns' ends, and of their data.
+    pub(super) fn variable_areas(&self) -> (usize, usize) {
+        (self.ends, self.data)
     }
 
     /// Returns the offset of the fixed-width area.

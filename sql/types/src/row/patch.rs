@@ -1,7 +1,9 @@
 //! Row patching for UPDATE: builds the new row from the old one without decoding unchanged columns.
 
+use std::ops::Range;
+
 use super::RowError;
-use super::layout::{HEAD, RowLayout, Stored, long_bytes, not_stored};
+use super::layout::{ColumnSlot, HEAD, RowLayout, Stored, long_bytes, not_stored};
 use crate::datum::Datum;
 
 impl RowLayout {
@@ -24,13 +26,13 @@ impl RowLayout {
         patched
     }
 
-    /// Fast path that copies the row and overwrites values. It applies if only fixed-width columns change and none
-    /// changes to or from NULL. Returns whether it applied.
+    /// Fast path that copies the row and replaces values in the copy. It applies if no value changes to or from NULL, and
+    /// if the row keeps its short end offsets. Returns whether it applied.
     fn patch_in_place(&self, old: &[u8], changes: &[(usize, Datum)], out: &mut Vec<u8>) -> Result<bool, RowError> {
         let parts = self.parts(old)?;
         let fits = |(column, value): &(usize, Datum)| {
-            let stays = matches!(self.stored(&parts, *column), Ok(Stored::Bytes(_)));
-            self.slots[*column].width > 0 && !value.is_null() && stays
+            let stays = !value.is_null() && matches!(self.stored(&parts, *column), Ok(Stored::Bytes(_)));
+            stays && (self.slots[*column].width > 0 || !parts.wide && long_bytes(value) <= usize::from(u16::MAX))
         };
         if parts.columns != self.len() || !changes.iter().all(fits) {
             return Ok(false);
@@ -40,7 +42,12 @@ impl RowLayout {
         for (column, value) in changes {
             let place = self.slots[*column];
             let at = start + parts.fixed() + place.at as usize;
-            if !place.field.put_fixed(value, &mut out[at..at + place.width as usize]) {
+            if place.width == 0 {
+                let (ends, data) = parts.variable_areas();
+                if replace_variable(out, start + ends..start + data, place, value).is_none() {
+                    return Ok(false);
+                }
+            } else if !place.field.put_fixed(value, &mut out[at..at + place.width as usize]) {
                 return Err(RowError::WrongType { column: *column });
             }
         }
@@ -87,6 +94,30 @@ impl RowLayout {
         }
         Ok(())
     }
+}
+
+/// Replaces a variable-width value of the last row in `out`, whose two-byte end offsets are at `ends`. After `None`, the
+/// row must be built again.
+fn replace_variable(out: &mut Vec<u8>, ends: Range<usize>, place: ColumnSlot, value: &Datum) -> Option<()> {
+    let (own_end, data, tail) = (ends.start + 2 * place.at as usize, ends.end, out.len());
+    let end_at = |at: usize| data + usize::from(u16::from_le_bytes([out[at], out[at + 1]]));
+    let old = if place.at == 0 { data } else { end_at(own_end - 2) }..end_at(own_end);
+    if old.start > old.end || old.end > tail || !place.field.put_variable(value, out) {
+        return None;
+    }
+    let length = out.len() - tail;
+    if length == old.len() {
+        out.copy_within(tail.., old.start);
+        out.truncate(tail);
+        return Some(());
+    }
+    for end in out[own_end..data].as_chunks_mut::<2>().0 {
+        let moved = (usize::from(u16::from_le_bytes(*end)) + length).checked_sub(old.len())?;
+        *end = u16::try_from(moved).ok()?.to_le_bytes();
+    }
+    out[old.end..].rotate_right(length);
+    out.drain(old);
+    Some(())
 }
 
 /// The source of a column in the new row.

@@ -104,3 +104,23 @@ fn damaged_rows_are_errors() {
     damaged[0] = 9;
     assert_eq!(layout.column_count(&damaged), Err(RowError::ColumnCount { found: 9, known: 2 }));
 }
+
+#[test]
+fn a_patched_row_equals_the_encoding_of_its_values() {
+    let layout = layout(&[TypeId::TEXT, TypeId::INT4, TypeId::TEXT, TypeId::TEXT]);
+    let text = |length: Option<usize>, letter: &str| length.map_or(Datum::Null, |it| Datum::text(letter.repeat(it)));
+    let lengths = [None, Some(0), Some(1), Some(7), Some(30_000), Some(65_530), Some(70_000)];
+    for (old, new, other) in lengths.iter().flat_map(|a| lengths.iter().flat_map(move |b| lengths.map(|c| (*a, *b, c))))
+    {
+        for (column, next) in [(0, 2), (2, 3), (3, 0)] {
+            let mut values = [Datum::text("ab"), Datum::Int4(1), Datum::text("cde"), Datum::text("f")];
+            values[column] = text(old, "o");
+            let row = encoded(&layout, &values);
+            let changes = [(column, text(new, "n")), (1, Datum::Int4(2)), (next, text(other, "x"))];
+            changes.iter().for_each(|(column, value)| values[*column] = value.clone());
+            let mut patched = vec![0xEE];
+            layout.patch(&row, &changes, &mut patched).unwrap();
+            assert!(patched[1..] == encoded(&layout, &values), "column {column}: {old:?} to {new:?}, and {other:?}");
+        }
+    }
+}
