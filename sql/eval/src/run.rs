@@ -1,6 +1,6 @@
 //! Evaluation of [`Code`], with SQL's three-valued logic.
 //!
-//! Every function here is generic or `#[inline]`. The release build has no LTO, so the evaluator must be compiled
+//! Every hot function here is generic or `#[inline]`. The release build has no LTO, so the evaluator must be compiled
 //! into the executor's crate for its helpers to be inlined.
 
 use std::sync::Arc;
@@ -23,14 +23,22 @@ type Args = SmallVec<[Datum; 4]>;
 const UNGUARDED_TESTS_MAX: usize = 64;
 
 impl Code {
-    /// Evaluates the expression.
+    /// Evaluates the expression. Most nodes are leaves, which need no stack frame.
     pub fn eval<R: RowSource>(&self, frame: &Frame<'_, R>) -> Evaluated {
         match self {
-            Code::Const(value) => Ok(value.clone()),
+            Code::Const(value) => Ok(copy(value)),
             Code::Param(index) => param(frame, *index),
             Code::Column { source, column } | Code::TextColumn { source, column } => {
                 frame.sources[usize::from(*source)].column(usize::from(*column))
             }
+            Code::Binary { kernel, strict, args } => binary(*kernel, *strict, args, frame),
+            other => other.eval_common(frame),
+        }
+    }
+
+    #[inline(never)]
+    fn eval_common<R: RowSource>(&self, frame: &Frame<'_, R>) -> Evaluated {
+        match self {
             Code::RowId(source) => frame.sources[usize::from(*source)].row_id(),
             Code::PartitionOid(source) => {
                 Ok(frame.sources[usize::from(*source)].partition_row().map_or(Datum::Null, |(oid, _)| Datum::Oid(oid)))
@@ -40,7 +48,6 @@ impl Code {
                 Ok(row.map_or(Datum::Null, |(_, key)| Datum::Bytea(key.into())))
             }
             Code::GroupValue(index) => frame.group.get(*index).cloned().ok_or_else(|| out_of_scope("group value")),
-            Code::Binary { kernel, strict, args } => binary(*kernel, *strict, args, frame),
             Code::Call { callee, strict, args } => call(callee, *strict, args, frame),
             Code::And(args) => Ok(to_datum(and(args, frame)?)),
             Code::Or(args) => Ok(to_datum(or(args, frame)?)),
@@ -76,7 +83,7 @@ impl Code {
         Ok(matches!(self.eval(frame)?, Datum::Bool(true)))
     }
 
-    /// Evaluates the less common nodes. Separating them keeps the stack frame of [`Code::eval`] small.
+    /// Evaluates the less common nodes. Separating them keeps the stack frame of the others small.
     #[inline(never)]
     fn eval_rare<R: RowSource>(&self, frame: &Frame<'_, R>) -> Evaluated {
         match self {
@@ -177,14 +184,28 @@ fn out_of_scope(what: &str) -> SqlError {
     SqlError::internal(format!("{what} referenced outside its scope"))
 }
 
-fn param<R: RowSource>(frame: &Frame<'_, R>, index: usize) -> Evaluated {
-    match frame.params.get(index) {
-        Some(value) => Ok(value.clone()),
-        None => Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, format!("there is no parameter ${}", index + 1))),
+/// Clones a value. An integer needs no call.
+#[inline(always)]
+fn copy(value: &Datum) -> Datum {
+    match value {
+        Datum::Int4(value) => Datum::Int4(*value),
+        Datum::Int8(value) => Datum::Int8(*value),
+        value => value.clone(),
     }
 }
 
 #[inline]
+fn param<R: RowSource>(frame: &Frame<'_, R>, index: usize) -> Evaluated {
+    frame.params.get(index).map(copy).ok_or_else(|| no_parameter(index))
+}
+
+#[cold]
+#[inline(never)]
+fn no_parameter(index: usize) -> SqlError {
+    SqlError::new(SqlState::UNDEFINED_PARAMETER, format!("there is no parameter ${}", index + 1))
+}
+
+#[inline(never)]
 fn binary<R: RowSource>(kernel: ScalarFn, strict: bool, args: &[Code; 2], frame: &Frame<'_, R>) -> Evaluated {
     let values = [args[0].eval(frame)?, args[1].eval(frame)?];
     if strict && (values[0].is_null() || values[1].is_null()) {
@@ -241,7 +262,11 @@ fn invoke<R: RowSource>(callee: &Callee, values: &[Datum], frame: &Frame<'_, R>)
 }
 
 pub(crate) fn eval_all<R: RowSource>(codes: &[Code], frame: &Frame<'_, R>) -> Result<Args, SqlError> {
-    codes.iter().map(|code| code.eval(frame)).collect()
+    let mut values = Args::with_capacity(codes.len());
+    for code in codes {
+        values.push(code.eval(frame)?);
+    }
+    Ok(values)
 }
 
 fn row_fields<R: RowSource>(args: &[Code], frame: &Frame<'_, R>) -> Result<Vec<Datum>, SqlError> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cairn_sql_binder::plpgsql::{BoundAssignment, Dependencies, Input, Shape, VariableId};
 use cairn_sql_binder::tree::{Expr, RelId};
-use cairn_sql_types::functions::array;
+use cairn_sql_types::functions::{array, record};
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Array, Datum, SqlError, TypeId, large};
 
@@ -28,6 +28,8 @@ pub struct Assignment {
     in_place: Option<InPlace>,
     /// A faster form of the code, and its type.
     integer: Option<(IntegerCode, TypeId)>,
+    /// The record variable and its field, if the value is nothing else, as after SELECT INTO.
+    field: Option<(VariableId, usize)>,
     /// The variables that the code reads.
     reads: Vec<VariableId>,
     pub(super) target: Input,
@@ -61,6 +63,12 @@ fn compile_over_variables(expr: &Expr) -> Result<Code, SqlError> {
     compile(expr, &mut NoRelations).map_err(refuse)
 }
 
+fn field_of_variable(expr: &Expr) -> Option<(VariableId, usize)> {
+    let Expr::Call { function, args, .. } = expr else { return None };
+    let [Expr::Param(variable, _), Expr::Const(Datum::Int4(at), _)] = args.as_slice() else { return None };
+    (function.name == record::FIELD.name).then_some((*variable, usize::try_from(*at).ok()?))
+}
+
 fn frame<'a>(context: &'a EvalContext<'a>, values: &'a [Datum]) -> Frame<'a, &'a [Datum]> {
     Frame::new(context, values, None)
 }
@@ -79,6 +87,7 @@ impl Assignment {
             integer: IntegerCode::of(&bound.value).filter(|_| is_plain).map(|code| (code, bound.value.ty().id)),
             code: compile_over_variables(&bound.value)?,
             in_place: InPlace::of(bound)?,
+            field: field_of_variable(&bound.value),
             reads,
             target: bound.target,
             shape: bound.shape.clone(),
@@ -90,6 +99,12 @@ impl Assignment {
     /// Computes the new value from these values of the variables.
     #[inline]
     pub fn evaluate(&self, context: &EvalContext<'_>, values: &[Datum]) -> Result<Datum, SqlError> {
+        if let Some((variable, at)) = self.field
+            && let Datum::Record(record) = &values[variable]
+            && let Some(value) = record.get(at)
+        {
+            return Ok(value.clone());
+        }
         self.code.eval(&frame(context, values))
     }
 

@@ -233,6 +233,23 @@ impl<'a> Machine<'a> {
         self.values[variable] = value;
     }
 
+    /// Stores a row and its shape. If the variable's old row has no other owner, `fields` keeps its allocation.
+    #[doc(hidden)]
+    #[inline]
+    pub fn store_row(&mut self, variable: VariableId, fields: &mut Vec<Datum>, shape: &Arc<Shape>) {
+        if let Datum::Record(record) = &mut self.values[variable]
+            && Arc::ptr_eq(&record.types, &shape.field_types)
+            && record.names().is_none()
+            && !shape.is_unknown_record()
+            && let Some(record) = Arc::get_mut(record)
+        {
+            record.fields_mut().swap_with_slice(fields);
+            fields.clear();
+            return self.shapes.set(variable, shape);
+        }
+        self.store(variable, Datum::record(shape.field_types.clone(), std::mem::take(fields)), shape);
+    }
+
     /// Returns the value of a variable or of a field.
     pub fn read(&self, input: Input) -> Datum {
         match (&self.values[input.variable], input.field) {
