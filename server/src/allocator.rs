@@ -1,4 +1,4 @@
-//! The global allocator: mimalloc, using its aligned entry point only for alignments above a word. The `mimalloc` crate
+//! The global allocator: mimalloc, using its aligned entry point only where a plain block may be misaligned. The `mimalloc` crate
 //! always uses that entry point, which doubles the cost of a small allocation.
 
 use std::alloc::{GlobalAlloc, Layout};
@@ -7,7 +7,8 @@ use std::ffi::c_void;
 use mimalloc::MiMalloc;
 
 unsafe extern "C" {
-    /// mimalloc's `malloc`. Returns null, or a block that is aligned to at least a word.
+    /// mimalloc's `malloc`. Returns null, or a block that is aligned to at least a word, and to 16 bytes if its
+    /// size is a multiple of that.
     safe fn mi_malloc(size: usize) -> *mut c_void;
     /// Initializes the calling thread's heap, unless it has one.
     safe fn mi_thread_init();
@@ -28,7 +29,7 @@ pub(crate) struct Allocator;
 // block from any of its allocation functions.
 unsafe impl GlobalAlloc for Allocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        match layout.align() <= size_of::<usize>() {
+        match layout.align() <= size_of::<usize>() || layout.align() == 16 && layout.size().is_multiple_of(16) {
             true => mi_malloc(layout.size()).cast(),
             // SAFETY: the caller upholds the same contract.
             false => unsafe { MiMalloc.alloc(layout) },
