@@ -155,7 +155,7 @@ impl Coordinator {
     async fn run_round(self: &Rc<Self>, core: &Rc<Core>, restart: Option<VersionId>) -> Result<Rc<Placement>> {
         let _round = self.round_lock.lock().await;
         let others = core.services.other_clusters(core).await;
-        if core.is_read_only || core.has_failed() || !self.cluster.confirm_lease().await {
+        if !core.site().can_write() || core.has_failed() || !self.cluster.confirm_lease().await {
             return Err(link_lost());
         }
         // ENABLE clears the candidate after its commit, so one of these two reads sees the version.

@@ -12,8 +12,9 @@ use cairn_sql_binder::utility::Utility;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_exec::backend::Backend;
-use cairn_sql_exec::execute::single_row::SingleRowRun;
-use cairn_sql_exec::execute::typed_rows::Rows;
+use cairn_sql_exec::client::Client;
+use cairn_sql_exec::execute::typed_rows::RowCollector;
+use cairn_sql_exec::pipeline::{self, batch};
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate::is_plan_current;
 use cairn_sql_plpgsql::spi;
@@ -52,7 +53,7 @@ struct Reads {
     /// The statements that the current series of reads has validated and locked.
     checked: Vec<Rc<Prepared>>,
     params: Vec<Datum>,
-    rows: Rows,
+    collector: RowCollector,
 }
 
 /// Serves a request in the backend's transaction block.
@@ -86,15 +87,6 @@ pub(crate) async fn serve(
     check_allowed(&prepared, may_write)?;
     let params = to_datums(backend, prepared.params(), params)?;
     let declared_types = prepared.columns().unwrap_or(&[]).iter().map(|column| column.ty.id);
-    // A write must pass through the session, which tracks the current rows of its cursors.
-    if returns_rows
-        && prepared.query().is_some()
-        && is_plan_current(backend, &prepared)
-        && let Some(single) = SingleRowRun::new(backend, &prepared)
-        && let Some(rows) = single.run(&params).await?
-    {
-        return to_rows(backend, declared_types, rows.iter()).map(Reply::Rows);
-    }
     let output =
         Box::pin(spi::execute(backend, &prepared, &params, if returns_rows { ROWS_MAX + 1 } else { 0 })).await?;
     if !returns_rows {
@@ -172,7 +164,7 @@ impl KeyStatements {
         key: &TableValues,
         continues_series: bool,
     ) -> Result<Option<Reply>> {
-        let Reads { checked, params, rows } = &mut *self.reads.borrow_mut();
+        let Reads { checked, params, collector } = &mut *self.reads.borrow_mut();
         if !continues_series {
             checked.clear();
         }
@@ -184,15 +176,18 @@ impl KeyStatements {
         for (ty, value) in prepared.params().iter().zip(&key.values) {
             params.push(to_datum(backend, *ty, value.clone())?);
         }
-        let Some(single) = SingleRowRun::new(backend, &prepared) else { return Ok(None) };
-        let is_read = if is_repeated { single.try_read_again(params, rows) } else { single.try_read(params, rows)? };
+        collector.rewind(0);
+        let is_read = match is_repeated {
+            true => batch::read_again(backend, &prepared, params, &mut collector.rows),
+            false => pipeline::try_read(backend, &prepared, params, collector)?,
+        };
         if !is_read {
             return Ok(None);
-        } else if !is_repeated {
+        } else if !is_repeated && batch::plain_single_row_plan(&prepared).is_some() {
             checked.push(prepared.clone());
         }
         let types = prepared.columns().unwrap_or(&[]).iter().map(|column| column.ty.id);
-        to_rows(backend, types, rows.iter()).map(|rows| Some(Reply::Rows(rows)))
+        to_rows(backend, types, collector.rows.iter()).map(|rows| Some(Reply::Rows(rows)))
     }
 
     fn find(

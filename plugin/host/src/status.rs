@@ -18,7 +18,7 @@ use crate::usage::ServiceId;
 
 /// Asks all instances. Errors may quote data, so only a superuser sees them.
 pub(crate) async fn read(coordinator: &Rc<Coordinator>, backend: &Backend, deadline: Option<Instant>) -> Result<Reply> {
-    if backend.core.is_read_only {
+    if !backend.core.site().can_write() {
         return Err(SqlError::unsupported("reading the status of plugins on a read-only server"));
     }
     let placement = backend.interruptible(deadline, coordinator.round(&backend.core, None)).await??;

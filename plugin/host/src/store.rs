@@ -38,7 +38,7 @@ pub(crate) fn open_admin(core: &Rc<Core>, database: Oid) -> Result<Box<Backend>>
         ("search_path", "pg_catalog"),
         ("statement_timeout", "0"),
         ("default_transaction_isolation", "read committed"),
-        ("default_transaction_read_only", if core.is_read_only { "on" } else { "off" }),
+        ("default_transaction_read_only", if core.site().can_write() { "off" } else { "on" }),
     ];
     Backend::open_internal(core, database, OWNER, &settings).map(Box::new)
 }

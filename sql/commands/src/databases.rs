@@ -495,7 +495,7 @@ fn alter_system_future<'a>(
 /// Checks that a command on the whole server runs on the leader and outside a transaction block.
 pub fn check_maintenance_command(backend: &Backend, command: &str, options: ResultOptions<'_>) -> Result<(), SqlError> {
     control::check_outside_block(backend, command, options)?;
-    if backend.core.is_read_only {
+    if !backend.core.site().can_write() {
         let message = format!("cannot execute {command} during recovery");
         return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
     }

@@ -212,7 +212,7 @@ impl Backend {
         core.backends.register(info.process, info.cancel.clone(), identity, memory.clone());
         let side_effects = SideEffects::new(info.process, database.oid, core.advisory.clone(), core.backends.clone());
         let statistics = BackendStatistics::new(&core.cumulative, database.oid);
-        if !core.is_reader() {
+        if core.site().owns_shard() {
             statistics.count_session();
         }
         let Layers { dispatcher, remote } = core.layers;
@@ -365,6 +365,24 @@ impl Backend {
         self.state.is_failed()
     }
 
+    /// Returns whether a timeout can end the session while its client is idle.
+    #[doc(hidden)]
+    #[inline]
+    pub fn has_idle_timeout(&self) -> bool {
+        let decoded = self.settings.decoded();
+        match self.state {
+            TransactionState::Idle => decoded.idle_session_timeout_ms > 0,
+            _ => decoded.idle_in_transaction_timeout_ms > 0 || quota::transaction_deadline(self).is_some(),
+        }
+    }
+
+    /// Returns whether only its client and its termination can wake an idle session.
+    #[doc(hidden)]
+    #[inline]
+    pub fn is_passive(&self) -> bool {
+        !(self.has_idle_timeout() || self.is_listening())
+    }
+
     /// Waits, while the client is idle, for termination or a timeout. Returns the FATAL error.
     pub async fn idle(&self) -> SqlError {
         activity::report_idle(self);
@@ -444,7 +462,7 @@ impl Backend {
     /// Returns whether this is a session's copy on a reader core, whose failed statements the primary core repeats.
     #[inline]
     pub fn repeats_failures(&self) -> bool {
-        self.core.is_reader() && self.mobility != Mobility::OnCoordinator
+        !self.core.site().owns_shard() && self.mobility != Mobility::OnCoordinator
     }
 
     /// Counts an aborted transaction.

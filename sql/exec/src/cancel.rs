@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::task::Poll;
+use std::task::{Context, Poll};
 
 use cairn_sql_types::{SqlError, SqlState};
 use futures::task::AtomicWaker;
@@ -126,6 +126,18 @@ impl CancelFlag {
             if self.is_raised() || self.is_terminated() { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
+    }
+
+    /// Polls for the termination of an idle session, and returns its FATAL error. A cancel request has no effect.
+    #[doc(hidden)]
+    #[inline]
+    pub fn poll_idle(&self, context: &Context<'_>) -> Poll<SqlError> {
+        // Registering first ensures that a request after the checks wakes the task.
+        self.0.waker.register(context.waker());
+        if self.is_raised() {
+            self.clear();
+        }
+        if self.is_terminated() { Poll::Ready(self.error()) } else { Poll::Pending }
     }
 
     /// Waits for the termination, without disturbing [`Self::raised`]. Only one task may wait at a time.

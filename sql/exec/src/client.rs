@@ -164,6 +164,9 @@ impl Client for NullClient {
         0
     }
     fn rewind(&mut self, _: usize) {}
+    fn is_laden(&self) -> bool {
+        false
+    }
     async fn relieve(&mut self) -> io::Result<()> {
         Ok(())
     }

@@ -341,3 +341,30 @@ pub(crate) mod in_remote_routines {
         }
     }
 }
+
+/// The point-read path of the statement pipeline.
+pub mod point_read {
+    use cairn_sql_types::Datum;
+
+    use crate::backend::Backend;
+    use crate::client::Client;
+    use crate::client_ref::ClientRef;
+    use crate::execute::statements::{Completed, ResultOptions};
+    use crate::pipeline::admit::{Path, choose_path};
+    use crate::pipeline::point_read::run;
+    use crate::plan::prepared::Prepared;
+
+    /// Runs a plain read in a transaction of its own. The backend must be idle. This never waits or reports an error:
+    /// it returns `None` with no effects, and the caller runs the statement on the general path.
+    pub fn run_point_read(
+        backend: &mut Backend,
+        prepared: &Prepared,
+        params: &[Datum],
+        options: ResultOptions<'_>,
+        client: &mut impl Client,
+    ) -> Option<Completed> {
+        let options = ResultOptions { alone: true, ..options };
+        let Path::PointRead(plan) = choose_path(backend, prepared, params, options) else { return None };
+        run(backend, prepared, &plan, params, options, &mut ClientRef::new(client)).map(Completed::Tag)
+    }
+}

@@ -53,6 +53,16 @@ pub trait Dispatcher {
     /// Returns whether a cursor or portal has this name.
     fn has_cursor(&self, backend: &Backend, name: &str) -> bool;
 
+    /// Returns whether the session may have an open cursor.
+    #[doc(hidden)]
+    fn has_cursors(&self, _: &Backend) -> bool {
+        true
+    }
+
+    /// Panics if [`Self::run_statement`] would refuse a statement, or do more for it than a fast path does.
+    #[doc(hidden)]
+    fn assert_needs_no_dispatch(&self, _: &Backend, _: &Prepared, _: ResultOptions<'_>, _locks_tables: bool) {}
+
     /// Opens a cursor under an unused name.
     fn store_cursor(&self, backend: &mut Backend, name: &str, cursor: StoredCursor<'_>) -> Result<(), Failure>;
 
@@ -173,7 +183,7 @@ pub trait Dispatcher {
     /// Closes the cursors that end with the transaction. Those WITH HOLD survive unless their own transaction aborted.
     fn close_transaction_cursors(&self, backend: &mut Backend, committed: bool);
 
-    /// Runs a statement. The caller reports the result to the client, and calls `statement_failed` on an error.
+    /// Runs a statement on the general path. The caller reports the result to the client, and calls `statement_failed` on an error.
     fn run_statement<'a>(
         &self,
         backend: &'a mut Backend,

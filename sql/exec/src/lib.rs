@@ -21,9 +21,9 @@
 //! - A commit is acknowledged only after the log has reported it durable.
 //! - This crate reaches tables on other replica sets only through [`Remote`](remote::Remote).
 //!
-//! **Reading order:** `backend`, `scopes`, `core`, `plan::prepare`, `transaction::locks`, `execute::statements`,
-//! `execute::step`, `execute::routing`, `execute::driver`, `execute::select`, `execute::modify`, `transaction::control`.
-//! Then `layers`, `dispatcher` and `remote` for the calls to the higher crates.
+//! **Reading order:** `backend`, `scopes`, `core`, `plan::prepare`, `pipeline`, `transaction::locks`,
+//! `execute::statements`, `execute::step`, `execute::routing`, `execute::driver`, `execute::select`, `execute::modify`,
+//! `transaction::control`. Then `layers`, `dispatcher` and `remote` for the calls to the higher crates.
 
 #[cfg(target_family = "wasm")]
 extern crate cairn_sql_inline as cairn_sql_analytics;
@@ -50,6 +50,8 @@ pub mod lease;
 #[doc(hidden)]
 pub mod moved_rows;
 pub mod names;
+#[doc(hidden)]
+pub mod pipeline;
 pub mod plan;
 pub mod plugins;
 pub mod quota;

@@ -159,6 +159,7 @@ fn open_transaction(transaction: &TransactionState) -> Option<&ActiveTransaction
 }
 
 /// Returns whether the session's role has a memory limit.
+#[inline]
 pub fn has_memory_limit(backend: &Backend) -> bool {
     backend.settings.decoded().quotas.memory_bytes > 0
 }

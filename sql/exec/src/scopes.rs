@@ -20,6 +20,7 @@ use crate::functions::set_config::PendingSettings;
 use crate::time_travel::PastQueries;
 use crate::transaction::descriptors::Descriptors;
 use crate::transaction::explicit_locks::ExplicitLock;
+use crate::transaction::held_tables::HeldTables;
 use crate::transaction::notify::PendingNotifications;
 use crate::transaction::state::Characteristics;
 use crate::transaction::table_locks::SessionLocks;
@@ -61,6 +62,8 @@ pub(crate) struct TransactionScope {
     pub(crate) pipeline_start: Option<i64>,
     /// On a coordinator, the tables that the transaction uses.
     pub(crate) table_locks: Option<SessionLocks>,
+    /// On a primary core, some of the tables that it has locked.
+    pub(crate) held_tables: HeldTables,
     /// The ACCESS EXCLUSIVE requests of its `LOCK TABLE` statements.
     pub(crate) explicit_locks: Vec<ExplicitLock>,
     /// The transaction's pending LISTEN, UNLISTEN and NOTIFY actions.

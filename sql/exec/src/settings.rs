@@ -110,6 +110,9 @@ pub struct Decoded {
     pub(crate) views: (u64, u64),
     /// Whether statements are suspended at every opportunity, for testing.
     pub(crate) is_stepwise: bool,
+    /// `cairn.fast_paths`.
+    #[doc(hidden)]
+    pub uses_fast_paths: bool,
     /// `cairn.handover_position`: the statement of each transaction before which it is handed over, for testing.
     pub handover_position: u32,
     /// `cairn.witness`: the tables whose row changes are reported to the coordinator.
@@ -555,6 +558,7 @@ impl Decoded {
             holds_snapshot: false,
             views: (0, 0),
             is_stepwise: false,
+            uses_fast_paths: true,
             handover_position: 0,
             captured_tables: None,
             delegated_keys: None,
@@ -616,6 +620,7 @@ impl Decoded {
             "cairn.audit" => self.audit_level = AuditLevel::named(value),
             "cairn.executor" => (self.executor, self.is_stepwise) = (value::executor(value), value == "stepwise"),
             "max_parallel_workers_per_gather" => self.helpers = value.parse().unwrap_or(2),
+            "cairn.fast_paths" => self.uses_fast_paths = value == "on",
             "force_parallel_mode" => self.force_threads = value != "off",
             "cairn.handover_position" => self.handover_position = value.parse().unwrap_or(0),
             "cairn.moment" => self.holds_snapshot = !value.is_empty(),

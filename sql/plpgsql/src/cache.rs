@@ -37,7 +37,9 @@ pub(crate) struct Routines {
     pub(crate) triggers: RefCell<FxHashMap<(u32, u32), Rc<CompiledTrigger>>>,
     /// The calls that wait for a SQL statement, outermost first.
     pub(crate) callers: RefCell<Vec<Caller>>,
-    /// The last time that a body yielded the core.
+    /// The statement timestamp at the last reading of the clock.
+    pub(crate) message: Cell<i64>,
+    /// The start of the time slice.
     pub(crate) yielded: Cell<Option<Instant>>,
     /// The number of instructions until the clock is read again.
     pub(crate) until_check: Cell<u32>,
@@ -167,6 +169,7 @@ impl Body {
     }
 
     /// Returns the parts that were bound for the catalog that the session sees.
+    #[inline]
     pub(crate) fn bound(&self, backend: &Backend) -> RefMut<'_, BoundParts> {
         let (version, mut bound) = (backend.catalog_version(), self.bound.borrow_mut());
         if bound.version != version {
@@ -177,6 +180,7 @@ impl Body {
 }
 
 impl BoundParts {
+    #[cold]
     fn new(program: &Program, version: u64) -> Self {
         let (assignments, statements) = (program.assignments.len(), program.statements.len());
         Self {

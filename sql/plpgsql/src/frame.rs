@@ -22,6 +22,8 @@ pub(crate) struct Frame {
     pub(crate) notices: Vec<(Severity, SqlError)>,
     pub(crate) settings: Vec<(String, String)>,
     pub(crate) result: StatementResult,
+    /// An empty row, which the next result fills.
+    pub(crate) spare_row: Vec<Datum>,
     /// The bytes of the rows and notices received since [`Self::take_new_bytes`].
     new_bytes: usize,
 }
@@ -74,8 +76,12 @@ impl Frame {
     }
 
     /// Resets the result for a new statement, of which at most `rows_max` rows are stored.
+    #[inline]
     pub(crate) fn begin(&mut self, rows_max: usize) {
-        self.result = StatementResult { rows_max, ..StatementResult::default() };
+        let result = &mut self.result;
+        result.rows.clear();
+        (result.columns, result.pending, result.count, result.rows_max) = (None, None, 0, rows_max);
+        (result.bytes, result.memory) = (0, MemoryCharge::default());
     }
 
     /// Takes the row count from a statement's command tag.
@@ -127,7 +133,11 @@ impl Client for Frame {
         row: &RowView<'_>,
     ) -> Result<(), SqlError> {
         // Evaluate the values even if the row is discarded, because evaluation can fail.
-        let values = row.to_datums()?;
+        let mut values = std::mem::take(&mut self.spare_row);
+        values.reserve_exact(row.len());
+        for column in 0..row.len() {
+            values.push(row.cell(column)?.into_datum());
+        }
         // The row may become a record variable, and then a field of the next row.
         footprint::check_nesting(&values)?;
         let result = &mut self.result;
@@ -142,6 +152,9 @@ impl Client for Frame {
                 result.memory.resize(&quota, result.bytes)?;
             }
             result.rows.push(values);
+        } else {
+            values.clear();
+            self.spare_row = values;
         }
         Ok(())
     }
@@ -179,6 +192,10 @@ impl Client for Frame {
         if mark == 0 {
             self.result.bytes = 0;
         }
+    }
+
+    fn is_laden(&self) -> bool {
+        false
     }
 
     async fn relieve(&mut self) -> io::Result<()> {

@@ -52,6 +52,8 @@ pub(crate) struct Driver<'a> {
     pub(crate) held_cursors: Vec<(Arc<str>, usize)>,
     /// The running loops over queries, innermost last.
     pub(crate) loops: Vec<QueryLoop>,
+    /// An empty parameter list, which the next statement fills.
+    pub(crate) spare_params: Vec<Datum>,
     /// The number of savepoints that the callers have.
     outer_savepoints: usize,
     memory: CallMemory,
@@ -137,6 +139,7 @@ impl<'a> Driver<'a> {
             may_commit: false,
             held_cursors: Vec::new(),
             loops: Vec::new(),
+            spare_params: Vec::new(),
             memory: CallMemory::new(cache::routines(&backend.routine_cache).clone()),
             outer_savepoints: backend.state.active_ref().map_or(0, |active| active.savepoints.len()),
         }
@@ -152,6 +155,13 @@ impl<'a> Driver<'a> {
         loop {
             let served = match self.resume(backend) {
                 Ok(Request::Done) => return Ok(()),
+                // A statement may recurse, and so never return to the check that follows it.
+                Ok(Request::Query(_) | Request::Command(_)) if let Err(failure) = self.check_memory(backend) => {
+                    Err(failure)
+                }
+                Ok(Request::Command(Command::Run(query, destination))) => {
+                    self.run_query(backend, query, destination).await.map(|()| self.machine.advance())
+                }
                 Ok(request) => self.serve(backend, request).await,
                 Err(error) => Err(error.into()),
             };
@@ -164,6 +174,7 @@ impl<'a> Driver<'a> {
     }
 
     /// Fails with 53200 if the call holds more memory than its role has left.
+    #[inline]
     fn check_memory(&mut self, backend: &Backend) -> Result<(), Failure> {
         if !quota::has_memory_limit(backend) {
             return Ok(());
@@ -189,7 +200,12 @@ impl<'a> Driver<'a> {
                 return false;
             }
             until_check = CHECK_INTERVAL;
-            routines.yielded.get().is_none_or(|yielded| backend.core.instant() >= yielded + TIME_SLICE)
+            let (now, message) = (backend.core.instant(), backend.settings.decoded().eval.statement_start);
+            // A client's message starts a time slice. All calls that it makes share that, however short each is.
+            if routines.message.replace(message) != message {
+                routines.yielded.set(Some(now));
+            }
+            routines.yielded.get().is_none_or(|yielded| now >= yielded + TIME_SLICE)
         };
         let request = backend.with_fold_context(|context| self.machine.run(&bound.assignments, context, should_pause));
         routines.until_check.set(until_check);
@@ -198,10 +214,6 @@ impl<'a> Driver<'a> {
     }
 
     async fn serve(&mut self, backend: &mut Backend, request: Request<'a>) -> Result<(), Failure> {
-        // A statement may recurse, and so never return to the check that follows it.
-        if matches!(request, Request::Query(_) | Request::Command(_)) {
-            self.check_memory(backend)?;
-        }
         match request {
             Request::Done => {}
             Request::Pause => {
@@ -221,7 +233,7 @@ impl<'a> Driver<'a> {
 
     async fn run_command(&mut self, backend: &mut Backend, command: &Command) -> Result<(), Failure> {
         match command {
-            Command::Run(query, destination) => self.run_query(backend, query, destination).await?,
+            Command::Run(..) => unreachable!("`run` serves the most frequent command itself"),
             Command::Fetch { cursor, direction: Direction::Relative, row: Some(row), found, .. }
                 if self.is_loop(*cursor) =>
             {

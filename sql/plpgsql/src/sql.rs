@@ -1,14 +1,14 @@
-//! Nested statements. They run through the backend's `Dispatcher`, with a [`Frame`] in place of the client.
+//! Nested statements. They run through the statement pipeline, with a [`Frame`] in place of the client.
 
 use std::rc::Rc;
 
 use cairn_sql_binder::tree::Statement;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::Formats;
-use cairn_sql_exec::client_ref::ClientRef;
 use cairn_sql_exec::execute::on_demand::{Demand, replace_demand};
 use cairn_sql_exec::execute::statements::{Completed, ResultOptions, is_plain_read};
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::pipeline::{self, StatementContext};
 use cairn_sql_exec::plan::pool_bind;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate::{self, params_of};
@@ -39,6 +39,7 @@ impl<'a> Nested<'a> {
 }
 
 /// Runs a statement. Errors lose their position, which refers to the nested statement and not to the client's text.
+#[inline]
 pub(crate) async fn run_nested(backend: &mut Backend, nested: Nested<'_>, frame: &mut Frame) -> Result<(), Failure> {
     let Nested { prepared, params, rows_max, counts_all, demand, alone } = nested;
     let (mut prepared, formats) = (prepared.clone(), Formats::default());
@@ -61,8 +62,8 @@ pub(crate) async fn run_nested(backend: &mut Backend, nested: Nested<'_>, frame:
     let done = loop {
         frame.begin(rows_max);
         let outer = replace_demand(&mut backend.state, demand);
-        let done =
-            backend.dispatcher.run_statement(backend, prepared.clone(), params, options, ClientRef::new(frame)).await;
+        let statement = StatementContext::new(backend, &prepared, params, options);
+        let done = pipeline::run(backend, &statement, frame).await;
         replace_demand(&mut backend.state, outer);
         match done {
             Ok(done) => break done,

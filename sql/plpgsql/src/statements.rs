@@ -91,31 +91,41 @@ impl Caller {
 }
 
 impl Driver<'_> {
-    fn ready(&self, statement: &CachedStatement) -> Ready {
-        let params = statement.sql.inputs.iter().map(|input| self.machine.read(*input)).collect();
+    #[inline]
+    fn ready(&mut self, statement: &CachedStatement) -> Ready {
+        let mut params = std::mem::take(&mut self.spare_params);
+        params.extend(statement.sql.inputs.iter().map(|input| self.machine.read(*input)));
         Ready { prepared: statement.prepared.clone(), params, dynamic_text: None, shape: Some(statement.shape.clone()) }
     }
 
-    /// Returns a static statement, binding it if necessary.
-    async fn static_statement(&mut self, backend: &mut Backend, number: usize) -> Result<Ready, SqlError> {
-        let (program, shapes) = (&self.body.program, &self.machine.shapes);
+    /// Returns the cursor that a static statement names in WHERE CURRENT OF.
+    #[inline]
+    fn current_cursor(&self, number: usize) -> Result<Option<Arc<str>>, SqlError> {
+        let current_of = self.body.program.statements[number].current_of.as_ref();
+        current_of.map(|(variable, _)| self.cursor_name(*variable)).transpose()
+    }
+
+    /// Returns a static statement, unless it must be bound.
+    #[inline]
+    fn bound_statement(&self, backend: &Backend, number: usize) -> Result<Option<Rc<CachedStatement>>, SqlError> {
+        let (cursor, known) = (self.current_cursor(number)?, self.body.bound(backend).statements[number].clone());
+        Ok(known.filter(|known| self.machine.shapes.satisfy(&known.sql.dependencies) && known.cursor == cursor))
+    }
+
+    async fn bind_statement(&self, backend: &mut Backend, number: usize) -> Result<Rc<CachedStatement>, SqlError> {
+        let (program, shapes, cursor) = (&self.body.program, &self.machine.shapes, self.current_cursor(number)?);
         let source = &program.statements[number];
-        let cursor = source.current_of.as_ref().map(|(variable, _)| self.cursor_name(*variable)).transpose()?;
-        let known = self.body.bound(backend).statements[number].clone();
-        if let Some(known) = known.filter(|known| shapes.satisfy(&known.sql.dependencies) && known.cursor == cursor) {
-            return Ok(self.ready(&known));
-        }
-        Box::pin(in_doubt::wait_for_in_doubt_ddl(backend, self.deadline)).await?;
+        in_doubt::wait_for_in_doubt_ddl(backend, self.deadline).await?;
         let mut text = source.text.clone();
         if let (Some((_, range)), Some(name)) = (&source.current_of, &cursor) {
             text.replace_range(range.clone(), &quote_ident(name));
         }
         let sql = cache::with_binder(backend, program, |binder| binder.statement(&text, source.scope, shapes))?;
-        let statement = Box::pin(CachedStatement::prepare(backend, sql, cursor)).await?;
+        let statement = CachedStatement::prepare(backend, sql, cursor).await?;
         if statement.is_reusable {
             self.body.bound(backend).statements[number] = Some(statement.clone());
         }
-        Ok(self.ready(&statement))
+        Ok(statement)
     }
 
     /// Returns the last statement of EXECUTE, after running any earlier ones.
@@ -159,6 +169,7 @@ impl Driver<'_> {
 
     /// Runs a statement and stores at most `rows_max` of its rows in the frame. Returns their shape, or `None` if the
     /// statement does not return rows.
+    #[inline]
     pub(crate) async fn execute(
         &mut self,
         backend: &mut Backend,
@@ -166,7 +177,7 @@ impl Driver<'_> {
         rows_max: usize,
         demand: Option<Demand>,
     ) -> Result<Option<Arc<Shape>>, Failure> {
-        let Ready { prepared, params, dynamic_text, shape } = ready;
+        let Ready { prepared, mut params, dynamic_text, shape } = ready;
         let is_dynamic = dynamic_text.is_some();
         let caller = Caller { body: self.body.clone(), instruction: self.machine.position(), dynamic_text };
         // A nested CALL or DO may commit if this body may, so it must not see a transaction block.
@@ -194,6 +205,8 @@ impl Driver<'_> {
         if alone {
             control::enter_implicit_block(backend);
         }
+        params.clear();
+        self.spare_params = params;
         self.routines.until_check.set(0);
         let caller = self.routines.callers.borrow_mut().pop();
         match done {
@@ -244,7 +257,8 @@ impl Driver<'_> {
         let (assignment, query) = (self.assignment(backend, number)?, self.body.bound(backend).queries[number].clone());
         let query = query.ok_or_else(|| SqlError::internal("expression has no query"))?;
         self.define_savepoints(backend)?;
-        let shape = self.execute(backend, self.ready(&query), 2, None).await?;
+        let ready = self.ready(&query);
+        let shape = self.execute(backend, ready, 2, None).await?;
         // Concurrent DDL has changed the result type, which the assignment's cast does not expect.
         if shape.is_none_or(|shape| shape.field_types != query.shape.field_types) {
             let message = "could not serialize access due to a concurrent schema change";
@@ -267,7 +281,13 @@ impl Driver<'_> {
     ) -> Result<(), Failure> {
         self.define_savepoints(backend)?;
         let ready = match query {
-            Query::Static(number) => self.static_statement(backend, *number).await?,
+            Query::Static(number) => {
+                let statement = match self.bound_statement(backend, *number)? {
+                    Some(statement) => statement,
+                    None => Box::pin(self.bind_statement(backend, *number)).await?,
+                };
+                self.ready(&statement)
+            }
             Query::Dynamic(text, using) => Box::pin(self.dynamic_statement(backend, *text, using)).await?,
         };
         let rows_max = match destination {
@@ -277,7 +297,7 @@ impl Driver<'_> {
             Destination::Arguments(variable, is_variable) => {
                 let prepared = ready.prepared.clone();
                 let call = check_call(&prepared, is_variable)?;
-                self.execute(backend, ready, 1, None).await?;
+                Box::pin(self.execute(backend, ready, 1, None)).await?;
                 let row = self.frame.result.rows.pop().unwrap_or_default();
                 self.store_arguments(*variable, call, is_variable.len(), row);
                 return Ok(());
@@ -297,7 +317,7 @@ impl Driver<'_> {
             _ => None,
         };
         let shape = self.execute(backend, ready, rows_max, demand).await?;
-        let (rows, mut count) = (std::mem::take(&mut self.frame.result.rows), self.frame.result.count);
+        let (rows, mut count) = (&mut self.frame.result.rows, self.frame.result.count);
         if is_static && is_dml && !matches!(destination, Destination::Rows(_))
             || matches!(destination, Destination::Result)
         {
@@ -321,14 +341,17 @@ impl Driver<'_> {
             (Destination::Row(row, strict), Some(shape)) => {
                 check_row_count(rows.len(), *strict, is_static, is_write)?;
                 count = if is_static { count.min(1) } else { count };
-                self.store_row(*row, rows.into_iter().next(), &shape);
+                let first = rows.drain(..).next();
+                self.store_row(*row, first, &shape);
             }
             (Destination::Rows(_) | Destination::Result, None) => return Err(no_rows_error(&prepared).into()),
             (Destination::Rows(array), Some(shape)) => {
+                let rows = std::mem::take(rows);
                 self.open_loop(*array, rows, shape);
                 return Ok(());
             }
             (Destination::Result, Some(shape)) => {
+                let rows = std::mem::take(rows);
                 check_result_structure(&shape, &self.body.shapes[self.body.program.result], self.output_types())?;
                 self.machine.rows.extend(rows.into_iter().map(|row| Datum::record(shape.field_types.clone(), row)));
             }
@@ -339,8 +362,9 @@ impl Driver<'_> {
 
     /// Stores a result row, or a row of NULLs if there is none.
     pub(crate) fn store_row(&mut self, variable: VariableId, row: Option<Vec<Datum>>, shape: &Arc<Shape>) {
-        let fields = row.unwrap_or_else(|| vec![Datum::Null; shape.fields.len()]);
-        self.machine.store(variable, Datum::record(shape.field_types.clone(), fields), shape);
+        let mut fields = row.unwrap_or_else(|| vec![Datum::Null; shape.fields.len()]);
+        self.machine.store_row(variable, &mut fields, shape);
+        self.frame.spare_row = fields;
     }
 
     fn output_types(&self) -> Vec<TypeId> {

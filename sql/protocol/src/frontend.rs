@@ -196,6 +196,38 @@ pub fn next(bytes: &[u8]) -> Result<Option<Frame<'_>>, ProtocolError> {
     Ok(rest.get(4..length).map(|body| Frame { kind, length: length + 1, body }))
 }
 
+/// The bytes of a Sync message.
+#[doc(hidden)]
+pub const SYNC: &[u8; 5] = b"S\0\0\0\x04";
+
+/// Bind, perhaps Describe, and Execute of the unnamed portal, with which drivers run a prepared statement.
+#[doc(hidden)]
+#[derive(Debug, PartialEq, Eq)]
+pub struct Execution<'a> {
+    /// The first message.
+    pub bind: Bind<'a>,
+    /// Whether there is a Describe.
+    pub describes: bool,
+    /// The row limit of the Execute.
+    pub rows_max: i32,
+    /// The length of these messages on the wire.
+    pub length: usize,
+}
+
+/// Returns the execution with which `bytes` start, if it is complete and well-formed.
+#[doc(hidden)]
+#[inline]
+pub fn execution(bytes: &[u8]) -> Option<Execution<'_>> {
+    let (&[b'B', a, b, c, d], rest) = bytes.split_first_chunk()? else { return None };
+    let (body, rest) = rest.split_at_checked((u32::from_be_bytes([a, b, c, d]) as usize).checked_sub(4)?)?;
+    let after_describe = rest.strip_prefix(b"D\0\0\0\x06P\0");
+    let (rows_max, rest) = after_describe.unwrap_or(rest).strip_prefix(b"E\0\0\0\x09\0")?.split_first_chunk()?;
+    let mut reader = Reader(body);
+    let bind = decode_bind(&mut reader).ok().filter(|bind| bind.portal.is_empty() && reader.0.is_empty())?;
+    let (describes, length) = (after_describe.is_some(), bytes.len() - rest.len());
+    Some(Execution { bind, describes, rows_max: i32::from_be_bytes(*rows_max), length })
+}
+
 /// Returns the declared total length of the first message in `bytes`, or 0 if it is not yet known or not allowed.
 pub fn announced(bytes: &[u8]) -> usize {
     let length = bytes.get(1..5).and_then(|length| length.try_into().ok()).map_or(0, u32::from_be_bytes) as usize;
@@ -222,13 +254,7 @@ fn decode<'a>(kind: u8, reader: &mut Reader<'a>) -> Result<Frontend<'a>, Protoco
             let (name, query) = (reader.text()?, reader.text()?);
             Frontend::Parse { name, query, types: Fields::take(reader)? }
         }
-        b'B' => Frontend::Bind(Bind {
-            portal: reader.text()?,
-            statement: reader.text()?,
-            parameter_formats: Fields::take(reader)?,
-            parameters: Values::take(reader)?,
-            result_formats: Fields::take(reader)?,
-        }),
+        b'B' => Frontend::Bind(decode_bind(reader)?),
         b'D' => Frontend::Describe { statement: reader.target("DESCRIBE")?, name: reader.text()? },
         b'E' => Frontend::Execute { portal: reader.text()?, rows_max: reader.i32()? },
         b'C' => Frontend::Close { statement: reader.target("CLOSE")?, name: reader.text()? },
@@ -249,6 +275,17 @@ fn decode<'a>(kind: u8, reader: &mut Reader<'a>) -> Result<Frontend<'a>, Protoco
             Frontend::Terminate
         }
         other => return Err(ProtocolError::UnknownType(other)),
+    })
+}
+
+#[inline]
+fn decode_bind<'a>(reader: &mut Reader<'a>) -> Result<Bind<'a>, ProtocolError> {
+    Ok(Bind {
+        portal: reader.text()?,
+        statement: reader.text()?,
+        parameter_formats: Fields::take(reader)?,
+        parameters: Values::take(reader)?,
+        result_formats: Fields::take(reader)?,
     })
 }
 

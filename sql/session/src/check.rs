@@ -26,7 +26,9 @@ pub(crate) async fn run_check_table(
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
     control::check_outside_block(backend, "CHECK TABLE", options)?;
-    if repair && (backend.core.is_read_only || backend.settings.decoded().access() == cairn_txn::Access::ReadOnly) {
+    if repair
+        && (!backend.core.site().can_write() || backend.settings.decoded().access() == cairn_txn::Access::ReadOnly)
+    {
         let message = "cannot execute CHECK TABLE ... REPAIR in a read-only transaction";
         return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message).into());
     }

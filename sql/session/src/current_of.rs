@@ -10,6 +10,7 @@ use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::execute::statements::Completed;
 use cairn_sql_exec::execute::suspended::watch_keys;
+use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_short::cursor::KeyChanges;
 use cairn_sql_types::{Datum, SqlError};
 
@@ -129,11 +130,9 @@ fn note_updates(backend: &mut Backend, statement: &Statement) {
 
 /// Fails with 0A000 if a statement names the current row of a cursor that has lost it. Returns whether the statement
 /// must find a row, for [`check_row_found`].
-pub(crate) fn check_current_row(backend: &mut Backend, statement: &Statement) -> Result<bool, SqlError> {
+pub(crate) fn check_current_row(backend: &mut Backend, prepared: &Prepared) -> Result<bool, SqlError> {
     let cursors = &backend.session_state.get().cursors;
-    if cursors.is_empty() {
-        return Ok(false);
-    }
+    let Some(statement) = prepared.statement().filter(|_| !cursors.is_empty()) else { return Ok(false) };
     let cursor = named_cursor(statement).and_then(|name| cursors.get(&*name));
     if cursor.is_some_and(|cursor| cursor.current_row.has_lost_all || cursor.current_row.lost_at == Some(cursor.at)) {
         return Err(lost_row_error());

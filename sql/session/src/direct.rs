@@ -10,13 +10,13 @@ use cairn_sql_exec::client::{Formats, NullClient};
 use cairn_sql_exec::client_ref::ClientRef;
 use cairn_sql_exec::core::activity;
 pub use cairn_sql_exec::core::waits::Waits;
-pub use cairn_sql_exec::execute::single_row::BatchSink;
-use cairn_sql_exec::execute::single_row::SingleRowRun;
-use cairn_sql_exec::execute::statements::{ResultOptions, is_plain_read};
+use cairn_sql_exec::execute::statements::ResultOptions;
 use cairn_sql_exec::execute::typed_rows::RowCollector;
 pub use cairn_sql_exec::execute::typed_rows::Rows;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::layers::BoxFuture;
+pub use cairn_sql_exec::pipeline::batch::BatchSink;
+use cairn_sql_exec::pipeline::{self, StatementContext, batch};
 pub use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::{pool_bind, revalidate};
 use cairn_sql_exec::quota;
@@ -24,8 +24,7 @@ use cairn_sql_exec::transaction::control;
 use cairn_sql_exec::transaction::state::{TransactionState, in_failed_transaction_error};
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId, io};
 
-use crate::state::SessionStateExt;
-use crate::{FailedMessage, Session, audit, cumulative, portal, protocol};
+use crate::{FailedMessage, Session, audit, cumulative, portal};
 
 /// The work after which a session yields the core before its next transaction. Within a transaction, where it holds
 /// locks, it yields after twice as much.
@@ -127,7 +126,7 @@ impl DirectSession {
         Ok(rows)
     }
 
-    /// Runs a current statement inside a block for consecutive sets of parameters, as far as the single-row fast path
+    /// Runs a current statement inside a block for consecutive sets of parameters, as far as a batch
     /// can without waiting. Returns the number of executions, which the statistics count as one call.
     #[doc(hidden)]
     pub async fn run_batch(
@@ -141,12 +140,10 @@ impl DirectSession {
             return Ok(0);
         }
         let (started, backend) = (self.start(prepared, params, executions), &mut self.session.backend);
-        let is_usual = backend.in_block() && !is_audited(backend) && backend.session_state.get().cursors.is_empty();
-        let done = match (started, SingleRowRun::new(backend, prepared)) {
-            (Ok(()), Some(single)) if is_usual => single.run_batch(params, sink).await,
-            _ => return Ok(0),
-        };
-        let progress = match done {
+        if started.is_err() || is_audited(backend) {
+            return Ok(0);
+        }
+        let progress = match batch::run(backend, prepared, params, sink) {
             Ok(progress) => progress,
             Err(failure) => return Err(self.fail(&prepared.text, failure.into()).await),
         };
@@ -160,10 +157,8 @@ impl DirectSession {
     /// Shows the session as idle, unless a timeout or a notification needs [`Session::idle`]. Returns whether it did.
     #[doc(hidden)]
     pub fn try_report_idle(&self) -> bool {
-        let backend = &self.session.backend;
-        let is_passive = matches!(backend.state, TransactionState::Idle)
-            && backend.settings.decoded().idle_session_timeout_ms == 0
-            && !backend.is_listening();
+        let is_passive =
+            matches!(self.session.backend.state, TransactionState::Idle) && self.session.backend.is_passive();
         if is_passive {
             self.session.report_idle();
         }
@@ -195,28 +190,11 @@ impl DirectSession {
 
     async fn execute(&mut self, prepared: &Rc<Prepared>, params: &[Datum]) -> Result<Rows, Failure> {
         let backend = &mut self.session.backend;
-        let alone = !backend.in_block();
-        // An autocommit read takes no table locks.
-        let is_autocommit_read = alone && is_plain_read(prepared);
-        if !is_autocommit_read
-            && backend.session_state.get().cursors.is_empty()
-            && let Some(single) = SingleRowRun::new(backend, prepared)
-            && let Some(rows) = single.run(params).await?
-        {
-            return Ok(rows);
-        }
-        let formats = Formats::default();
-        let options = ResultOptions { formats: &formats, rows_max: None, describe: false, alone };
+        let options =
+            ResultOptions { formats: &Formats::default(), rows_max: None, describe: false, alone: !backend.in_block() };
         let mut collector = RowCollector::new(quota::has_memory_limit(backend).then(|| backend.memory_quota()));
-        let completed = if is_autocommit_read
-            && backend.last_commit <= backend.core.waits.durable_index()
-            && let Some(completed) = protocol::try_point_read(backend, prepared, params, options, &mut collector)
-        {
-            completed
-        } else {
-            let client = ClientRef::new(&mut collector);
-            backend.dispatcher.run_statement(backend, prepared.clone(), params, options, client).await?
-        };
+        let statement = StatementContext::new(backend, prepared, params, options);
+        let completed = pipeline::run(backend, &statement, &mut collector).await?;
         Ok(collector.rows.with_count(cumulative::rows_of(&completed, None)))
     }
 

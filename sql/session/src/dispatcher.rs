@@ -55,6 +55,20 @@ impl Dispatcher for SessionDispatcher {
         cursor::has_cursor(backend.session_state.get(), name)
     }
 
+    fn has_cursors(&self, backend: &Backend) -> bool {
+        !backend.session_state.get().cursors.is_empty()
+    }
+
+    fn assert_needs_no_dispatch(
+        &self,
+        backend: &Backend,
+        prepared: &Prepared,
+        options: ResultOptions<'_>,
+        locks: bool,
+    ) {
+        dispatch::assert_needs_no_dispatch(backend, prepared, options, locks)
+    }
+
     fn store_cursor(&self, backend: &mut Backend, name: &str, cursor: StoredCursor<'_>) -> Result<(), Failure> {
         cursor::store_cursor(backend, name, cursor)
     }
@@ -206,9 +220,9 @@ impl Dispatcher for SessionDispatcher {
         prepared: Rc<Prepared>,
         params: &'a [Datum],
         options: ResultOptions<'a>,
-        mut client: ClientRef<'a>,
+        client: ClientRef<'a>,
     ) -> BoxFuture<'a, Result<Completed, Failure>> {
-        Box::pin(async move { dispatch::authorize_and_run(backend, prepared, params, options, &mut client).await })
+        Box::pin(dispatch::run(backend, prepared, params, options, client))
     }
 
     fn close_transaction_portals(&self, backend: &mut Backend) {

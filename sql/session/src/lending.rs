@@ -32,15 +32,9 @@ pub enum Loan {
 #[doc(hidden)]
 #[inline]
 pub fn is_lendable(session: &Session) -> bool {
-    let (backend, settings) = (&session.backend, session.backend.settings.decoded());
-    let has_no_timeout = match backend.state {
-        TransactionState::Idle => settings.idle_session_timeout_ms == 0,
-        TransactionState::Block(_) => {
-            settings.idle_in_transaction_timeout_ms == 0 && !session.has_transaction_deadline()
-        }
-        _ => false,
-    };
-    has_no_timeout
+    let backend = &session.backend;
+    matches!(backend.state, TransactionState::Idle | TransactionState::Block(_))
+        && !backend.has_idle_timeout()
         && !(backend.has_async_messages() || is_audited(backend) || backend.core.has_remote_tiers())
         && !(backend.cancel.is_raised() || backend.cancel.is_terminated())
         && backend.mobility == Mobility::Fixed

@@ -6,19 +6,20 @@
 //!
 //! ```text
 //!   wire --> Session::simple_query, parse, bind, execute, sync
-//!              |  point read: a lone read by key begins, runs and commits without an await
 //!              v
-//!            dispatch --> exec (queries, writes, transactions), commands, plpgsql (triggers), distributed
+//!            exec's pipeline: the fast paths
+//!              v
+//!            dispatch --> data_statement, utility --> exec, commands, plpgsql, distributed
 //! ```
 //!
 //! **Invariants**
 //! - A statement outside a transaction block is acknowledged only after its implicit commit is durable.
-//! - Every statement passes `authorize` in `dispatch`, except point reads and the statements of local transactions,
-//!   which the binder has already authorized.
+//! - Every statement passes `authorize` in `dispatch`, except queries and writes on a fast path, which the binder has
+//!   already authorized.
 //! - No lower crate depends on this one. They run nested statements through the `Dispatcher` trait.
 //!
-//! **Reading order:** `session`, `protocol`, `portal`, `dispatch`, `utility`, `cursor`, `core`. `local` runs sessions
-//! on reader cores and on the cores of per-core shards.
+//! **Reading order:** `session`, `protocol`, `portal`, `dispatch`, `data_statement`, `utility`, `cursor`, `core`.
+//! `local` runs sessions on reader cores and on the cores of per-core shards.
 
 #[cfg(target_family = "wasm")]
 extern crate cairn_sql_inline as cairn_sql_analytics;
@@ -31,6 +32,7 @@ mod core;
 mod cumulative;
 mod current_of;
 mod cursor;
+mod data_statement;
 #[doc(hidden)]
 pub mod direct;
 mod dispatch;
@@ -124,6 +126,8 @@ pub use crate::local::{MovingSession, SessionState, ShardCoordinator};
 #[doc(hidden)]
 pub use crate::local::{OpenParticipant, PIPE_BYTES, ReaderCore, SessionImage};
 pub use crate::long_messages::LONG_BYTES;
+#[doc(hidden)]
+pub use crate::portal::describe_new_portal;
 pub use crate::services::Services;
 pub use crate::session::Session;
 

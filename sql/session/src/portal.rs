@@ -4,7 +4,7 @@ use std::cell::OnceCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use cairn_sql_binder::tree::Statement as BoundStatement;
+use cairn_sql_binder::tree::{OutputColumn, Statement as BoundStatement};
 use cairn_sql_binder::utility::Utility;
 use cairn_sql_distributed::participant::setup;
 use cairn_sql_exec::auth::table_owner::{self, InputScope};
@@ -24,7 +24,7 @@ use cairn_sql_types::user::UserKind;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, io, large};
 
 use crate::local::objects::{self, StatementImage};
-use crate::local::{reader, statements};
+use crate::local::{is_copy, reader, statements};
 use crate::session::Session;
 use crate::state::{NamedObjects, SessionStateExt};
 use crate::{dispatch, replan};
@@ -49,6 +49,8 @@ pub(crate) struct NamedStatement {
     pub(crate) image: OnceCell<Arc<StatementImage>>,
     /// Identifies it and its copy on another instance.
     pub(crate) id: OnceCell<u64>,
+    /// The first result formats that its portals were described with, and the message for them.
+    pub(crate) description: OnceCell<(Formats, Box<[u8]>)>,
     pub(crate) _memory: MemoryCharge,
 }
 
@@ -124,18 +126,18 @@ impl Session {
         let statement =
             check_bind(backend.session_state.get(), &backend.state, portal, statement, count, &result_formats)?;
         admit_bind(backend, portal, &statement)?;
+        let mut params = std::mem::take(&mut backend.session_state.get_mut().spare_params);
         let current = plan_for_owner(backend, &statement);
         let owner = current.map(|prepared| InputScope::for_parameters(backend, &prepared)).transpose()?;
         let types = &statement.params;
         let encoding = backend.encoding();
         let format = |index| formats.of(index);
-        let params = match plain_params(types, values.clone(), format) {
-            Some(params) => params,
-            None => backend.with_eval_context(|context| match encoding.is_plain() {
+        if read_plain_params(types, values.clone(), format, &mut params).is_none() {
+            params = backend.with_eval_context(|context| match encoding.is_plain() {
                 true => read_params(context, types, values, format, backend.is_participant()),
                 false => read_encoded_params(context, types, values, format, encoding),
-            })?,
-        };
+            })?;
+        }
         drop(owner);
         store_portal(backend, portal, statement, params, result_formats)
     }
@@ -170,6 +172,27 @@ impl Session {
         let backend = &mut self.backend;
         backend.session_state.get_mut().portals.remove(name);
         backend.session_state.get_mut().cursors.remove(name);
+    }
+}
+
+/// Handles Describe for the unnamed portal, directly after its Bind. `encode` appends the response, which must depend
+/// only on its arguments, because the statement keeps it for its next portals.
+#[doc(hidden)]
+#[inline]
+pub fn describe_new_portal(
+    session: &Session,
+    out: &mut Vec<u8>,
+    encode: impl FnOnce(&mut Vec<u8>, Option<&[OutputColumn]>, &Formats),
+) {
+    let portal = session.backend.session_state.get().portals.get("").expect("a Bind has just created the portal");
+    let NamedStatement { columns, description, .. } = &*portal.statement;
+    match description.get() {
+        Some((formats, message)) if *formats == portal.formats => out.extend_from_slice(message),
+        _ => {
+            let start = out.len();
+            encode(out, columns.as_deref(), &portal.formats);
+            description.get_or_init(|| (portal.formats.clone(), out[start..].into()));
+        }
     }
 }
 
@@ -242,9 +265,7 @@ pub(crate) fn admit_parse(backend: &mut Backend, name: &str, prepared: &Prepared
 /// Like [`admit_parse`], for a Bind.
 #[inline]
 pub(crate) fn admit_bind(backend: &Backend, portal: &str, statement: &NamedStatement) -> Result<(), SqlError> {
-    let is_copy = backend.mobility == Mobility::OnCoordinator
-        || reader::number(&backend.core, backend.session_state.get()).is_some();
-    let is_admitted = !is_copy || copy_may_bind(backend, portal, statement);
+    let is_admitted = !is_copy(backend) || copy_may_bind(backend, portal, statement);
     if is_admitted { Ok(()) } else { Err(move_request()) }
 }
 
@@ -274,6 +295,7 @@ pub(crate) fn new_named_statement(
         _memory: charge_statement(backend, name, &prepared)?,
         image: OnceCell::new(),
         id: OnceCell::new(),
+        description: OnceCell::new(),
         params: prepared.params().into(),
         columns,
         prepared: prepared.into(),
@@ -337,6 +359,7 @@ pub(crate) fn check_bind(
     Ok(statement)
 }
 
+#[inline]
 pub(crate) fn store_portal(
     backend: &mut Backend,
     name: &str,
@@ -351,20 +374,24 @@ pub(crate) fn store_portal(
     Ok(())
 }
 
-/// Decodes parameters without an evaluation context if all are plain integers in text format, as most keys are.
-fn plain_params<'a>(
+/// Decodes parameters without an evaluation context if all are integers, as most keys are.
+#[inline]
+fn read_plain_params<'a>(
     types: &[Type],
     values: impl Iterator<Item = Option<&'a [u8]>>,
     format: impl Fn(usize) -> Format,
-) -> Option<Vec<Datum>> {
-    let mut params = Vec::with_capacity(types.len());
+    params: &mut Vec<Datum>,
+) -> Option<()> {
     for (index, (ty, value)) in types.iter().zip(values).enumerate() {
-        match (value, format(index)) {
-            (Some(digits), Format::Text) if ty.said.domain.is_none() => params.push(io::int::plain(ty.id, digits)?),
-            _ => return None,
-        }
+        let bytes = value.filter(|_| ty.said.domain.is_none())?;
+        params.push(match (format(index), ty.id) {
+            (Format::Text, id) => io::int::plain(id, bytes)?,
+            (Format::Binary, TypeId::INT4) => Datum::Int4(i32::from_be_bytes(bytes.try_into().ok()?)),
+            (Format::Binary, TypeId::INT8) => Datum::Int8(i64::from_be_bytes(bytes.try_into().ok()?)),
+            (Format::Binary, _) => return None,
+        });
     }
-    Some(params)
+    Some(())
 }
 
 /// Decodes parameter values of these types.

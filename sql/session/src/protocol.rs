@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use cairn_sql_binder::tree::Statement;
 use cairn_sql_distributed::commit;
 use cairn_sql_exec::audit::is_audited;
 use cairn_sql_exec::backend::Backend;
@@ -9,10 +10,11 @@ use cairn_sql_exec::client::{Client, Formats};
 use cairn_sql_exec::client_ref::ClientRef;
 use cairn_sql_exec::core::activity;
 use cairn_sql_exec::cumulative::record_fetch;
+use cairn_sql_exec::execute::modify;
 use cairn_sql_exec::execute::statements::{Completed, ResultOptions};
 use cairn_sql_exec::execute::suspended::{self, PendingRows};
-use cairn_sql_exec::execute::{modify, point_read};
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::pipeline::{self, StatementContext};
 use cairn_sql_exec::plan::pool_bind;
 use cairn_sql_exec::plan::prepare::{self, ParameterizedStatement};
 use cairn_sql_exec::plan::prepared::Prepared;
@@ -23,7 +25,7 @@ use cairn_sql_exec::transaction::{control, deferred, deferred_triggers};
 use cairn_sql_parser::{parse, with_escapes};
 use cairn_sql_types::Datum;
 
-use crate::local::{departure, reader, reader_policy, statements};
+use crate::local::{departure, is_copy, reader, reader_policy, statements};
 use crate::long_messages::{self, LONG_BYTES};
 use crate::portal::{NamedStatement, Portal, PortalState, no_portal};
 use crate::session::Session;
@@ -77,72 +79,40 @@ impl Session {
         }
         backend.record_execute_time();
         let portal = backend.session_state.get_mut().portals.get_mut(name).ok_or_else(|| no_portal(name))?;
-        let statement = portal.statement.clone();
-        let (params, formats) = (std::mem::take(&mut portal.params), std::mem::take(&mut portal.formats));
-        let progress = std::mem::replace(&mut portal.progress, PortalState::Done);
-        let mut micros = portal.micros;
-        let completed = match progress {
-            PortalState::New => {
-                let prepared = replan::revalidate_statement(backend, &statement);
-                activity::report_active(backend, &prepared.text);
-                let options = ResultOptions { formats: &formats, rows_max, describe: false, alone: last };
-                let completed = if may_move(backend, &prepared, &params, options) {
-                    match statements::run(backend, &prepared, &params, options, client).await {
-                        Err(Failure::Move) => {
-                            if let Some(portal) = backend.session_state.get_mut().portals.get_mut(name) {
-                                (portal.params, portal.formats, portal.progress) = (params, formats, PortalState::New);
-                            }
-                            return Err(Failure::Move);
-                        }
-                        completed => completed,
-                    }
-                } else if let Some(completed) = try_point_read(backend, &prepared, &params, options, client) {
-                    Ok(completed)
-                } else if let Some(name) = prepared.non_transactional_command().filter(|_| !backend.core.is_reader()) {
-                    Box::pin(run_and_commit(backend, name, prepared.clone(), options, client)).await
-                } else {
-                    dispatch::run_statement(backend, prepared.clone(), &params, options, client).await
-                };
-                if let Ok(completed) = &completed {
-                    micros =
-                        cumulative::record_execute(backend, prepared, cumulative::rows_of(completed, rows_max), last);
-                }
-                completed
+        if !matches!(portal.progress, PortalState::New) {
+            return Box::pin(execute_again(backend, name, rows_max, client)).await;
+        }
+        // The statement can close its portal, so it runs with its own copy of everything.
+        portal.progress = PortalState::Done;
+        let (named, mut params) = (portal.statement.clone(), std::mem::take(&mut portal.params));
+        let formats = portal.formats.clone();
+        let prepared = replan::revalidate_statement(backend, &named);
+        activity::report_active(backend, &prepared.text);
+        let options = ResultOptions { formats: &formats, rows_max, describe: false, alone: last };
+        let statement = StatementContext::new(backend, &prepared, &params, options);
+        let completed = if may_move(backend, &statement) {
+            let completed = statements::run(backend, &statement, client).await;
+            if matches!(completed, Err(Failure::Move))
+                && let Some(portal) = backend.session_state.get_mut().portals.get_mut(name)
+            {
+                (portal.params, portal.progress) = (params, PortalState::New);
+                return Err(Failure::Move);
             }
-            PortalState::Rows(pending) => {
-                let completed = resume_portal(backend, &statement, pending, &formats, rows_max, client).await;
-                if let Ok(completed) = &completed {
-                    let rows = cumulative::rows_of(completed, rows_max);
-                    micros += record_fetch(backend, &statement.prepared.borrow(), micros, rows);
-                }
-                completed
-            }
-            PortalState::Done => {
-                dispatch::check_not_failed(&backend.state, &statement.prepared.borrow())?;
-                Ok(Completed::Tag(done_tag(&statement)))
-            }
+            completed?
+        } else if let Some(name) = prepared.non_transactional_command().filter(|_| backend.core.site().owns_shard()) {
+            Box::pin(run_and_commit(backend, name, &statement, client)).await?
+        } else {
+            pipeline::run(backend, &statement, client).await?
         };
-        // PostgreSQL suspends a query that reaches the limit even if no row is left. A coordinator needs no such step.
-        let is_at_limit = rows_max.is_some()
-            && matches!(&completed, Ok(Completed::Tag(tag)) if tag.parts().1 == rows_max)
-            && statement.prepared.borrow().query().is_some()
-            && !backend.is_participant();
-        // BEGIN, COMMIT and DISCARD may have closed the portal.
-        let mut portal = backend.session_state.get_mut().portals.get_mut(name);
-        if let Some(portal) = &mut portal {
-            portal.formats = formats;
+        let (is_query, objects) = (prepared.query().is_some(), backend.session_state.get_mut());
+        // A point read has ended its transaction already.
+        if is_query && matches!(backend.state, TransactionState::Idle) {
+            close_transaction_portals(objects);
         }
-        match completed? {
-            Completed::Tag(_) if is_at_limit => client.portal_suspended(),
-            Completed::Tag(tag) => client.command_complete(&tag),
-            Completed::Empty => client.empty_query(),
-            Completed::Suspended(pending) => {
-                client.portal_suspended();
-                if let Some(portal) = portal {
-                    (portal.progress, portal.micros) = (PortalState::Rows(pending), micros);
-                }
-            }
-        }
+        params.clear();
+        objects.spare_params = params;
+        let micros = cumulative::record_execute(backend, prepared, cumulative::rows_of(&completed, rows_max), last);
+        complete_execute(backend, name, completed, rows_max.filter(|_| is_query), micros, client);
         Ok(())
     }
 
@@ -175,7 +145,6 @@ impl Session {
 /// the session to the catalog shard.
 async fn parse_and_run(backend: &mut Backend, text: &str, client: &mut impl Client) -> Result<(), Failure> {
     let is_on_reader = reader::number(&backend.core, backend.session_state.get()).is_some();
-    let is_copy = is_on_reader || backend.mobility == Mobility::OnCoordinator;
     if text.len() > LONG_BYTES {
         if is_on_reader {
             return Err(Failure::Move);
@@ -192,18 +161,30 @@ async fn parse_and_run(backend: &mut Backend, text: &str, client: &mut impl Clie
     let alone = statements.len() == 1;
     let run_rest = async {
         while let Some(statement) = statements.get(done) {
-            let prepared = match is_copy {
-                // The catalog shard reports the error, and audits it.
-                true => prepare::bind_simple(backend, statement).map_err(|_| Failure::Move)?,
-                false => {
-                    let prepared = pool_bind::bind_simple_async(backend, statement).await;
-                    prepared.inspect_err(|error| audit::record_unbound(backend, statement.text(), error))?
+            // `simple_query` has looked up the text of a single statement.
+            let cached = (!alone && backend.settings.decoded().uses_fast_paths)
+                .then(|| prepare::lookup_simple_query(backend, statement.text()));
+            let ParameterizedStatement { prepared, params } = match cached
+                .flatten()
+                .filter(|it| has_no_positions(&it.prepared))
+            {
+                Some(cached) => cached,
+                None => {
+                    let prepared = match is_copy(backend) {
+                        // The catalog shard reports the error, and audits it.
+                        true => prepare::bind_simple(backend, statement).map_err(|_| Failure::Move)?,
+                        false => {
+                            let prepared = pool_bind::bind_simple_async(backend, statement).await;
+                            prepared.inspect_err(|error| audit::record_unbound(backend, statement.text(), error))?
+                        }
+                    };
+                    if alone || has_no_positions(&prepared) {
+                        prepare::cache_simple_query(backend, if alone { text } else { statement.text() }, &prepared);
+                    }
+                    ParameterizedStatement { prepared, params: Vec::new() }
                 }
             };
-            if alone {
-                prepare::cache_simple_query(backend, text, &prepared);
-            }
-            run_simple(backend, statement.text(), prepared, &[], alone, client).await?;
+            run_simple(backend, statement.text(), prepared, &params, alone, client).await?;
             departure::pin_after_work(backend);
             done += 1;
         }
@@ -216,15 +197,23 @@ async fn parse_and_run(backend: &mut Backend, text: &str, client: &mut impl Clie
     result
 }
 
-/// Returns whether a client's statement must not take the general path, because the session is on another core or
+/// Returns whether a plan is valid wherever its text stands in a message. Notices and commands keep positions in it.
+fn has_no_positions(prepared: &Prepared) -> bool {
+    prepared.notices().is_empty()
+        && !matches!(prepared.statement(), None | Some(Statement::Ddl(_) | Statement::Utility(_)))
+}
+
+/// Returns whether a client's statement needs an admission that can move the session, because that is on another core or
 /// leaves for a shard's coordinator.
 #[inline]
-fn may_move(backend: &mut Backend, prepared: &Prepared, params: &[Datum], options: ResultOptions<'_>) -> bool {
-    if !backend.core.is_reader() {
-        reader_policy::record_statement(backend, prepared, options);
+fn may_move(backend: &mut Backend, statement: &StatementContext<'_>) -> bool {
+    let StatementContext { prepared, params, options, .. } = *statement;
+    if !backend.core.site().owns_shard() {
+        return is_copy(backend);
     }
+    reader_policy::record_statement(backend, prepared, options);
     match backend.mobility {
-        Mobility::Fixed => reader::number(&backend.core, backend.session_state.get()).is_some(),
+        Mobility::Fixed => false,
         Mobility::OnCatalogShard => departure::should_leave(backend, prepared, params, options),
         Mobility::OnCoordinator => true,
     }
@@ -245,12 +234,11 @@ pub(crate) async fn run_simple(
     let formats = Formats::default();
     let options = ResultOptions { formats: &formats, rows_max: None, describe: true, alone };
     let mark = client.mark();
-    let completed = if may_move(backend, &prepared, params, options) {
-        statements::run(backend, &prepared, params, options, client).await?
-    } else if let Some(completed) = try_point_read(backend, &prepared, params, options, client) {
-        completed
+    let statement = StatementContext::new(backend, &prepared, params, options);
+    let completed = if may_move(backend, &statement) {
+        statements::run(backend, &statement, client).await?
     } else {
-        match dispatch::run_statement(backend, prepared.clone(), params, options, client).await {
+        match pipeline::run(backend, &statement, client).await {
             Ok(completed) => completed,
             Err(failure) => {
                 let failed = (prepared.clone(), failure);
@@ -258,6 +246,10 @@ pub(crate) async fn run_simple(
             }
         }
     };
+    // A point read has ended its transaction already.
+    if prepared.query().is_some() && matches!(backend.state, TransactionState::Idle) {
+        close_transaction_portals(backend.session_state.get_mut());
+    }
     // A violation of a deferred constraint must not discard the notices that the statement has sent.
     if alone
         && deferred_triggers::has_deferred_triggers(backend)
@@ -288,24 +280,6 @@ pub(crate) async fn run_simple(
     Ok(())
 }
 
-/// Runs an autocommit read on the point-read fast path. Returns `None` if it must take the general path.
-#[inline]
-pub(crate) fn try_point_read(
-    backend: &mut Backend,
-    prepared: &Prepared,
-    params: &[Datum],
-    options: ResultOptions<'_>,
-    client: &mut impl Client,
-) -> Option<Completed> {
-    // Checked first, because statements in a transaction block never take this path.
-    if !(options.alone && options.rows_max.is_none() && matches!(backend.state, TransactionState::Idle)) {
-        return None;
-    }
-    let completed = point_read::run_point_read(backend, prepared, params, options, client)?;
-    close_transaction_portals(backend.session_state.get_mut());
-    Some(completed)
-}
-
 /// Commits the implicit transaction, at the end of a Query message or at Sync.
 pub(crate) async fn end_implicit_transaction(backend: &mut Backend, client: &mut impl Client) -> Result<(), Failure> {
     backend.end_pipeline();
@@ -324,16 +298,67 @@ pub(crate) async fn end_implicit_transaction(backend: &mut Backend, client: &mut
 async fn run_and_commit(
     backend: &mut Backend,
     command: &str,
-    prepared: Rc<Prepared>,
-    options: ResultOptions<'_>,
+    statement: &StatementContext<'_>,
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
-    dispatch::check_not_failed(&backend.state, &prepared)?;
-    control::check_outside_block(backend, command, options)?;
-    let completed =
-        dispatch::run_statement(backend, prepared, &[], ResultOptions { alone: true, ..options }, client).await?;
+    dispatch::check_not_failed(&backend.state, statement.prepared)?;
+    control::check_outside_block(backend, command, statement.options)?;
+    let options = ResultOptions { alone: true, ..statement.options };
+    let completed = pipeline::run(backend, &StatementContext { params: &[], options, ..*statement }, client).await?;
     end_implicit_transaction(backend, client).await?;
     Ok(completed)
+}
+
+/// Handles an Execute message for a portal that is suspended or has ended.
+async fn execute_again(
+    backend: &mut Backend,
+    name: &str,
+    rows_max: Option<u64>,
+    client: &mut impl Client,
+) -> Result<(), Failure> {
+    let portal = backend.session_state.get_mut().portals.get_mut(name).ok_or_else(|| no_portal(name))?;
+    let (statement, formats, mut micros) = (portal.statement.clone(), portal.formats.clone(), portal.micros);
+    let progress = std::mem::replace(&mut portal.progress, PortalState::Done);
+    dispatch::check_not_failed(&backend.state, &statement.prepared.borrow())?;
+    let completed = match progress {
+        PortalState::Rows(pending) => {
+            let completed = resume_portal(backend, &statement, pending, &formats, rows_max, client).await?;
+            let rows = cumulative::rows_of(&completed, rows_max);
+            micros += record_fetch(backend, &statement.prepared.borrow(), micros, rows);
+            completed
+        }
+        PortalState::New | PortalState::Done => Completed::Tag(done_tag(&statement)),
+    };
+    let query_limit = rows_max.filter(|_| statement.prepared.borrow().query().is_some());
+    complete_execute(backend, name, completed, query_limit, micros, client);
+    Ok(())
+}
+
+/// Sends the last response to an Execute message. `micros` is the time that the portal has taken so far.
+#[inline]
+fn complete_execute(
+    backend: &mut Backend,
+    name: &str,
+    completed: Completed,
+    query_limit: Option<u64>,
+    micros: u64,
+    client: &mut impl Client,
+) {
+    match completed {
+        // PostgreSQL suspends a query that reaches the limit even if no row is left. A coordinator needs no such step.
+        Completed::Tag(tag) if query_limit.is_some() && tag.parts().1 == query_limit && !backend.is_participant() => {
+            client.portal_suspended()
+        }
+        Completed::Tag(tag) => client.command_complete(&tag),
+        Completed::Empty => client.empty_query(),
+        Completed::Suspended(pending) => {
+            client.portal_suspended();
+            // BEGIN, COMMIT and DISCARD may have closed the portal.
+            if let Some(portal) = backend.session_state.get_mut().portals.get_mut(name) {
+                (portal.progress, portal.micros) = (PortalState::Rows(pending), micros);
+            }
+        }
+    }
 }
 
 async fn resume_portal(
@@ -344,7 +369,6 @@ async fn resume_portal(
     rows_max: Option<u64>,
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
-    dispatch::check_not_failed(&backend.state, &statement.prepared.borrow())?;
     let columns = statement.columns.clone().unwrap_or_else(|| [].into());
     let limit = rows_max.unwrap_or(u64::MAX);
     let sent = suspended::send_pending_rows(

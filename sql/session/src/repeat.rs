@@ -8,22 +8,24 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
 use cairn_sql_binder::tree::OutputColumn;
-use cairn_sql_exec::client::{Client, Formats};
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::client::{Client, Formats, NullClient};
+use cairn_sql_exec::client_ref::ClientRef;
 use cairn_sql_exec::core::activity;
 use cairn_sql_exec::cumulative::{record_batch, record_statement};
 use cairn_sql_exec::execute::modify::write_tag;
-use cairn_sql_exec::execute::point_read::run_point_read;
-use cairn_sql_exec::execute::single_row::SingleRowRun;
 use cairn_sql_exec::execute::statements::{ResultOptions, is_plain_read};
 use cairn_sql_exec::execute::typed_rows::{RowCollector, Rows};
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::pipeline::{self, Attempt, StatementContext, batch};
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate::is_plan_current;
+use cairn_sql_exec::tag::Tag;
 use cairn_sql_exec::transaction::on_reader::report_idle;
 use cairn_sql_types::{Datum, SqlError, Type, TypeId, guard, io};
 
 use crate::lending::{Finished, Loan, LoanSlot, is_lendable, unnamed_statement};
-use crate::{LONG_BYTES, Session};
+use crate::{LONG_BYTES, Session, cumulative};
 
 /// The number of statements that a session remembers.
 const STATEMENTS: usize = 256;
@@ -133,7 +135,7 @@ impl Repeater {
         } else if prepared.columns().is_some() {
             let done = read(session, prepared, params, collector, output);
             collector.rewind(0);
-            done.map_err(Failure::from)
+            done
         } else {
             let mut future = Box::pin(write(take_session(loan), prepared.clone(), std::mem::take(params)));
             let Poll::Ready((session, done)) = future.as_mut().poll(&mut Context::from_waker(waker)) else {
@@ -182,18 +184,13 @@ fn parameter(ty: Type, argument: Argument<'_>, input: impl Fn(Type, &str) -> Res
 /// Returns the number of rows, or `None` if the query needs the general path.
 fn read(
     session: &mut Session,
-    prepared: &Prepared,
+    prepared: &Rc<Prepared>,
     params: &[Datum],
     collector: &mut RowCollector,
     output: &mut Vec<u8>,
-) -> Result<Option<u64>, SqlError> {
+) -> Result<Option<u64>, Failure> {
     let backend = session.backend_mut();
-    let is_done = if backend.in_block() {
-        SingleRowRun::new(backend, prepared).map_or(Ok(false), |single| single.try_read(params, &mut collector.rows))?
-    } else {
-        let options = ResultOptions { formats: &Formats::default(), rows_max: None, describe: false, alone: true };
-        run_point_read(backend, prepared, params, options, collector).is_some()
-    };
+    let is_done = pipeline::try_read(backend, prepared, params, collector)?;
     let format = |ty: TypeId, value: &Datum, output: &mut Vec<u8>| {
         backend.with_eval_context(|context| {
             guard::write_value(context.host, value, output, |output| io::output(context, ty, value, output))
@@ -235,24 +232,32 @@ fn encode(
 
 /// Owns the session, so that the connection can take over if the write must wait.
 async fn write(mut session: Box<Session>, prepared: Rc<Prepared>, params: Vec<Datum>) -> Finished {
-    let backend = session.backend_mut();
-    let in_block = backend.in_block();
-    let done = match SingleRowRun::new(backend, &prepared) {
-        Some(single) if in_block && params.len() > prepared.params().len() => {
-            let done = single.run_batch(&params, &mut |_| true).await;
-            let tag = done.and_then(|progress| {
-                record_batch(backend, &prepared, progress.rows);
-                Ok(Some(write_tag(&prepared, progress.rows)?))
-            });
-            return (session, tag);
-        }
-        Some(single) if in_block => single.run(&params).await,
-        _ => Ok(None),
-    };
-    let tag = done.and_then(|rows| {
-        let Some(rows) = rows else { return Ok(None) };
-        record_statement(backend, &prepared, &prepared.text, rows.count(), true);
-        Ok(Some(write_tag(&prepared, rows.count())?))
-    });
+    let tag = write_in_block(session.backend_mut(), &prepared, &params).await;
     (session, tag)
+}
+
+async fn write_in_block(
+    backend: &mut Backend,
+    prepared: &Rc<Prepared>,
+    params: &[Datum],
+) -> Result<Option<Tag>, Failure> {
+    // Nothing could deliver the notices of a trigger or a routine.
+    if !backend.in_block() || batch::plain_single_row_plan(prepared).is_none_or(|plan| !plan.is_single_row()) {
+        return Ok(None);
+    }
+    if params.len() > prepared.params().len() {
+        let rows = batch::run(backend, prepared, params, &mut |_| true)?.rows;
+        record_batch(backend, prepared, rows);
+        return Ok(Some(write_tag(prepared, rows)?));
+    }
+    let options = ResultOptions { formats: &Formats::default(), rows_max: None, describe: false, alone: false };
+    let (statement, client) = (StatementContext::new(backend, prepared, params, options), &mut NullClient);
+    let attempt = pipeline::try_run(backend, &statement, &mut ClientRef::new(client))?;
+    let rows = match attempt {
+        Attempt::Declined => return Ok(None),
+        Attempt::Done(tag) => tag.parts().1.unwrap_or(0),
+        attempt => cumulative::rows_of(&attempt.finish(backend, &statement, ClientRef::new(client)).await?, None),
+    };
+    record_statement(backend, prepared, &prepared.text, rows, true);
+    Ok(Some(write_tag(prepared, rows)?))
 }

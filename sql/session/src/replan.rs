@@ -8,6 +8,7 @@ use cairn_sql_exec::core::activity;
 use cairn_sql_exec::execute::select::{self, Route};
 use cairn_sql_exec::execute::statements::{self, Completed, ResultOptions, is_plain_read};
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::pipeline::{self, StatementContext};
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate::{self, same_columns};
 use cairn_sql_exec::plan::{pool_bind, prepare};
@@ -16,16 +17,21 @@ use cairn_sql_exec::transaction::{explicit_locks, in_doubt, locks};
 use cairn_sql_parser::parse;
 use cairn_sql_types::{SqlError, TypeId};
 
-use crate::dispatch;
 use crate::portal::NamedStatement;
 
 /// The plan of a prepared statement. An outdated plan is replaced, so that later executions need not bind it again.
 /// If that fails, the old plan is returned; running it binds it again and reports the error.
+#[inline]
 pub(crate) fn revalidate_statement(backend: &mut Backend, statement: &NamedStatement) -> Rc<Prepared> {
     let prepared = statement.prepared.borrow().clone();
     if revalidate::is_plan_current(backend, &prepared) || backend.is_failed() {
         return prepared;
     }
+    replace_plan(backend, statement, prepared)
+}
+
+#[cold]
+fn replace_plan(backend: &mut Backend, statement: &NamedStatement, prepared: Rc<Prepared>) -> Rc<Prepared> {
     match prepare::prepare_again(backend, &prepared) {
         Ok(again) if same_columns(again.columns(), prepared.columns()) => {
             statement.prepared.replace(again.clone());
@@ -47,7 +53,8 @@ pub(crate) async fn retry_if_invalidated(
         let Some(statement) = parse(text)?.pop() else { break };
         client.rewind(mark);
         prepared = pool_bind::bind_simple_async(backend, &statement).await?;
-        match dispatch::run_statement(backend, prepared.clone(), &[], options, client).await {
+        let statement = StatementContext::new(backend, &prepared, &[], options);
+        match pipeline::run(backend, &statement, client).await {
             Err(again) => failure = again,
             done => return done,
         }
@@ -59,7 +66,7 @@ pub(crate) async fn retry_if_invalidated(
 /// determine its types yet.
 pub(crate) fn would_wait_for_ddl(backend: &mut Backend, prepared: &Prepared) -> bool {
     let has_types = prepared.columns().is_some() || !prepared.params().is_empty();
-    if !has_types || backend.core.is_reader() || backend.is_failed() {
+    if !has_types || !backend.core.site().owns_shard() || backend.is_failed() {
         return false;
     }
     if in_doubt::tables_have_in_doubt_ddl(backend, prepared) {

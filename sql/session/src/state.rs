@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use cairn_sql_exec::layers::{SessionSlot, Slot};
+use cairn_sql_types::Datum;
 use rustc_hash::FxHashMap;
 
 use crate::cursor::Cursor;
@@ -16,6 +17,8 @@ pub(crate) struct NamedObjects {
     pub(crate) statements: Named<Rc<NamedStatement>>,
     pub(crate) portals: Named<Portal>,
     pub(crate) cursors: FxHashMap<String, Cursor>,
+    /// The empty parameter list of the last portal, which the next Bind fills.
+    pub(crate) spare_params: Vec<Datum>,
     pub(crate) movement: Movement,
 }
 

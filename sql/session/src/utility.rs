@@ -21,6 +21,7 @@ use cairn_sql_exec::execute::sinks;
 use cairn_sql_exec::execute::statements::{self, Completed, ResultOptions};
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::layers::BoxFuture;
+use cairn_sql_exec::pipeline::{self, StatementContext};
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::{pool_bind, prepare, revalidate, statistics};
 use cairn_sql_exec::settings::assign::{self, join_set_values};
@@ -40,16 +41,15 @@ use cairn_txn::{Decision, TableLockMode, Wait};
 use crate::local::moving;
 use crate::portal::{self, NamedStatement, check_param_domain};
 use crate::state::{NamedObjects, SessionStateExt};
-use crate::{audit, backup, cursor, dispatch, engine_trace, replan};
+use crate::{audit, backup, cursor, engine_trace, replan};
 
-/// Runs a utility statement. Only those that begin or end a block are compiled for each type of client.
+/// Runs a utility statement. The future of those that begin or end a block is small, because the others have their own.
 pub(crate) async fn run_utility(
     backend: &mut Backend,
-    prepared: Rc<Prepared>,
-    params: &[Datum],
-    options: ResultOptions<'_>,
-    client: &mut impl Client,
+    statement: &StatementContext<'_>,
+    client: &mut ClientRef<'_>,
 ) -> Result<Completed, Failure> {
+    let StatementContext { prepared, params, options, .. } = *statement;
     let Some(Bound::Utility(utility)) = prepared.statement() else {
         return Err(SqlError::internal("not a utility statement").into());
     };
@@ -74,7 +74,7 @@ pub(crate) async fn run_utility(
             savepoints::wait_for_rollbacks(&mut backend.remote_state).await;
             tag
         }
-        _ => return run_other_utility(backend, &prepared, utility, params, options, &mut ClientRef::new(client)).await,
+        _ => return run_other_utility(backend, prepared, utility, params, options, client).await,
     };
     Ok(Completed::tag(tag))
 }
@@ -208,7 +208,8 @@ async fn dispatch_utility(
             let values = evaluate_execute_arguments(backend, name, args, positions, params)?;
             let statement = portal::find_statement(backend.session_state.get(), name)?;
             let prepared = replan::revalidate_statement(backend, &statement);
-            return Box::pin(dispatch::run_statement(backend, prepared, &values, options, client)).await;
+            let statement = StatementContext::new(backend, &prepared, &values, options);
+            return pipeline::run(backend, &statement, client).await;
         }
         Utility::Deallocate(name) => return run_deallocate(backend.session_state.get_mut(), name.as_deref()),
         Utility::Discard(what) => return run_discard(backend, *what, options, deadline, client).await,
@@ -304,7 +305,7 @@ async fn dispatch_utility(
         Utility::Backup(directory) => {
             return Box::pin(backup::run_backup(backend, prepared, directory.clone(), options, client)).await;
         }
-        Utility::Listen(_) if backend.core.is_read_only => {
+        Utility::Listen(_) if !backend.core.site().can_write() => {
             return Err(backend.core.read_only_error("execute LISTEN", SqlState::READ_ONLY_SQL_TRANSACTION).into());
         }
         Utility::Listen(channel) => {

@@ -7,19 +7,22 @@ mod messages;
 mod moves;
 mod reader;
 mod replication;
+mod step;
 
+use std::future::poll_fn;
 use std::io;
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use cairn_sql_protocol::backend::{self, TransactionStatus};
-use cairn_sql_protocol::frontend::{self, Frontend, ProtocolError};
+use cairn_sql_protocol::frontend::{self, ProtocolError};
 use cairn_sql_session::lending::{LoanSlot, is_lendable};
 use cairn_sql_session::replication::{ReplicationConnection, connect};
 use cairn_sql_session::{CancelFlag, FailedMessage, Severity, Termination};
-use cairn_sql_session::{ConnectInfo, Core, Failure, LONG_BYTES, Origin, Session};
-use cairn_sql_types::large::is_offloaded;
+use cairn_sql_session::{ConnectInfo, Core, Failure, Origin, Session};
 use cairn_sql_types::{SqlError, SqlState};
 #[cfg(not(target_family = "wasm"))]
 use tokio_rustls::TlsAcceptor;
@@ -27,7 +30,7 @@ use tokio_rustls::TlsAcceptor;
 use self::accepted::DelegateHandle;
 pub(crate) use self::delegate::serve_delegate;
 use self::lending::Lending;
-use self::messages::{audit_error, call, extended, long};
+use self::messages::{audit_error, call, long};
 pub(crate) use self::moves::{ConnectionImage, MovingConnection, ParticipantHost, serve_open_participant};
 use crate::ErasedFuture;
 use crate::auth::{Admission, Auth, Binding};
@@ -37,7 +40,7 @@ use crate::client_address::ClientAddress;
 use crate::cluster::control::DelegateOptions;
 use crate::cluster::link::CatalogLink;
 use crate::direct::{self, GrantedSession};
-use crate::encoding::{incoming, outgoing};
+use crate::encoding::outgoing;
 use crate::handshake::{Outcome, StartupParameters, handshake};
 use crate::login::{Login, LoginServices};
 use crate::reader_core::{ReaderCores, ReaderLink};
@@ -437,6 +440,15 @@ impl Connection {
     /// `false` if the client closed the connection.
     pub(crate) async fn wait_for_bytes(&mut self) -> Result<bool, ConnectionError> {
         self.attention.mark();
+        if self.session.backend_mut().is_passive() {
+            self.session.report_idle();
+            let (cancel, mut read) = (&self.session.backend_mut().cancel, pin!(self.buffered.read()));
+            let wait = |context: &mut Context<'_>| match read.as_mut().poll(context) {
+                Poll::Ready(read) => Poll::Ready(read.map_err(ConnectionError::from)),
+                Poll::Pending => cancel.poll_idle(context).map(|error| Err(ConnectionError::Fatal(error))),
+            };
+            return poll_fn(wait).await;
+        }
         loop {
             let Self { buffered, session, .. } = self;
             tokio::select! {
@@ -456,65 +468,6 @@ impl Connection {
             let start = out.len();
             backend::notification(out, note.process, &note.channel, &note.payload);
             outgoing(out, start, 4, self.session.encoding());
-        }
-    }
-
-    /// Processes messages until one may have to wait, and returns the remaining work. Returns `None` when no complete
-    /// message is left.
-    fn step(&mut self) -> Result<Option<Action>, ConnectionError> {
-        (self.step_start, self.buffered.can_roll_back) = (self.buffered.mark(), true);
-        loop {
-            let (pending, output) = self.buffered.input_and_output();
-            let Some(frame) = frontend::next(pending)? else { return Ok(None) };
-            let length = frame.length;
-            if self.skipping && !matches!(frame.kind, b'S' | b'X') {
-                self.buffered.consume(length);
-                continue;
-            }
-            let encoding = self.session.encoding();
-            if length > LONG_BYTES && matches!(frame.kind, b'P' | b'B') && encoding.is_plain() {
-                let message = pending[..length].to_vec();
-                self.buffered.consume(length);
-                return Ok(Some(Action::Long(message)));
-            }
-            let is_extended = frame.is_extended();
-            let recoded = if encoding.is_plain() { None } else { Some(incoming(&frame, encoding)) };
-            let frame = match &recoded {
-                Some(Ok(body)) => frame.with_body(body),
-                _ => frame,
-            };
-            let done = match frame.decode() {
-                _ if matches!(recoded, Some(Err(_))) => Err(recoded.and_then(Result::err).expect("an error")),
-                Ok(Frontend::Query(text)) => Ok(Some(Action::Simple(text.to_owned()))),
-                Ok(Frontend::Execute { portal, rows_max }) => {
-                    let last = pending.get(length) == Some(&b'S');
-                    Ok(Some(Action::Execute { portal: portal.to_owned(), rows_max, last }))
-                }
-                Ok(Frontend::Sync) => Ok(Some(Action::Sync)),
-                Ok(Frontend::Flush) => Ok(Some(Action::Flush)),
-                Ok(Frontend::Terminate) => Ok(Some(Action::End)),
-                Ok(Frontend::Password(_)) => return Err(ProtocolError::UnknownType(frame.kind).into()),
-                Ok(Frontend::FunctionCall(_)) => Ok(Some(Action::Call(pending[..length].to_vec()))),
-                Ok(other) => match extended(&mut self.session, other, output) {
-                    // A copy's errors may be due to what it lacks. The message has had no effect.
-                    Err(_) if self.session.is_copy() => return Ok(Some(Action::HandOver)),
-                    Err(error) if is_offloaded(&error) => Ok(Some(Action::Long(frame.to_message()))),
-                    done => done.map(|()| None).inspect_err(|error| audit_error(&mut self.session, &frame, error)),
-                },
-                Err(error) => Err(SqlError::new(error.state(), error.to_string())),
-            };
-            self.buffered.consume(length);
-            match done {
-                Ok(None) => {}
-                Ok(action) => return Ok(action),
-                Err(error) => {
-                    self.fail(&error);
-                    self.skipping = is_extended;
-                    if !is_extended {
-                        self.ready();
-                    }
-                }
-            }
         }
     }
 

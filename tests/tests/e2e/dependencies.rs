@@ -190,3 +190,31 @@ fn heavy_dependencies_have_one_owner() {
         }
     }
 }
+
+#[test]
+fn the_diagram_orders_the_crates_by_their_dependencies() {
+    let text = std::fs::read_to_string("../ARCHITECTURE.md").expect("the architecture page");
+    let diagram = text.split("```").nth(1).and_then(|block| block.strip_prefix("text")).expect("the first block");
+    let metadata = MetadataCommand::new().no_deps().exec().expect("cargo metadata");
+    let find = |name: &str| metadata.packages.iter().find(|package| package.name.as_str() == name);
+    let (mut order, mut folders) = (Vec::new(), Vec::new());
+    for word in diagram.split_whitespace() {
+        if word.ends_with('/') {
+            folders.push(word);
+            continue;
+        }
+        let names = [format!("cairn-{word}"), format!("cairn-sql-{word}"), word.to_owned()];
+        let package = names.iter().find_map(|name| find(name)).unwrap_or_else(|| panic!("{word} is no crate"));
+        let folder = metadata.workspace_root.join(folders.last().expect("a line starts with its folder"));
+        assert!(package.manifest_path.starts_with(folder), "{word} is in another folder");
+        order.push(package);
+    }
+    // The harness also uses the tests and benchmarks, which the diagram omits.
+    for (position, package) in order.iter().enumerate().filter(|(_, it)| it.name.as_str() != "cairn-engine-harness") {
+        for dependency in &package.dependencies {
+            let is_later = order[position..].iter().any(|later| later.name.as_str() == dependency.name);
+            let is_checked = dependency.kind == DependencyKind::Normal && find(&dependency.name).is_some();
+            assert!(is_later || !is_checked, "{} must follow {}", dependency.name, package.name);
+        }
+    }
+}

@@ -60,6 +60,7 @@ mod dumps;
 mod engine_trace;
 mod entry_points;
 mod expiring_rows;
+mod fast_paths;
 mod faults;
 mod feature_matrix;
 mod feature_matrix_services;

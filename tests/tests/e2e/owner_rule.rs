@@ -66,7 +66,7 @@ const SESSIONS: &[(&str, Rule)] = &[
     ("replication/logical/kafka/src/sink/snapshot.rs", Probed(kafka_sources_and_sinks)),
     ("replication/logical/kafka/src/source/mod.rs", Probed(kafka_sources_and_sinks)),
     ("replication/logical/launcher/src/store.rs", Probed(a_live_copy)),
-    ("replication/logical/publisher/src/connection.rs", Exempt("it only exports a snapshot")),
+    ("sql/publisher/src/connection.rs", Exempt("it only exports a snapshot")),
     ("replication/logical/subscriber/src/logical.rs", Probed(a_subscription)),
     ("replication/logical/subscriber/src/slot.rs", Probed(a_subscription)),
     ("replication/logical/subscriber/src/source.rs", Probed(a_subscription)),

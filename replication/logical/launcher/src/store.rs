@@ -37,7 +37,7 @@ pub(crate) async fn in_transaction<T>(
         ("application_name", "subscription launcher"),
         ("cairn.read_only", "off"),
         ("default_transaction_isolation", "read committed"),
-        ("default_transaction_read_only", if core.is_read_only { "on" } else { "off" }),
+        ("default_transaction_read_only", if core.site().can_write() { "off" } else { "on" }),
         ("search_path", "pg_catalog"),
         ("statement_timeout", "10s"),
     ];

@@ -63,7 +63,7 @@ async fn own_id(core: &Core) -> Result<CoordinatorId, SqlError> {
 /// Makes a new remote session depend on this core's heartbeats. A shard in the same process needs none, and a
 /// follower's sessions only read.
 pub(crate) async fn attach(core: &Rc<Core>, shard: &str, remote: &mut RemoteSession) -> Result<(), SqlError> {
-    if core.is_read_only || core.services.has_shard(shard) {
+    if !core.site().can_write() || core.services.has_shard(shard) {
         return Ok(());
     }
     let id = own_id(core).await?;

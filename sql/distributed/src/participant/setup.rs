@@ -77,7 +77,7 @@ impl Step {
     fn apply(&self, backend: &mut Backend) -> Result<(), SqlError> {
         match self {
             Self::Begin { isolation, start } => {
-                let read_only = Some(backend.core.is_read_only);
+                let read_only = Some(!backend.core.site().can_write());
                 let modes = TransactionModes { isolation: Some(*isolation), read_only, deferrable: None };
                 control::begin_block(backend, &modes, &mut NullClient)?;
                 backend.settings.eval_mut().transaction_start = *start;

@@ -17,6 +17,7 @@ use cairn_sql_exec::execute::point_read::run_point_read;
 use cairn_sql_exec::execute::statements::{Completed, ResultOptions};
 use cairn_sql_exec::execute::suspended::{self, PendingRows};
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::pipeline::{self, StatementContext};
 use cairn_sql_exec::plan::prepare;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate::is_plan_current;
@@ -191,7 +192,8 @@ async fn execute(
     {
         return Ok(completed);
     }
-    match shard.dispatcher.run_statement(shard, plan, params, options, ClientRef::new(client)).await? {
+    let statement = StatementContext::new(shard, &plan, params, options);
+    match pipeline::run(shard, &statement, client).await? {
         Completed::Suspended(mut pending) => {
             let mut all = PendingRows { rows: std::mem::take(&mut pending.rows), ..PendingRows::default() };
             while pending.more.is_some() {

@@ -51,7 +51,7 @@ pub(crate) async fn lock_for_statement(
     deadline: Option<Instant>,
 ) -> Result<(), SqlError> {
     let (catalog, state) = (backend.catalog(), backend.remote_state.get());
-    if !uses_moving_table(&catalog, prepared) || backend.is_in_past() || backend.core.is_read_only {
+    if !uses_moving_table(&catalog, prepared) || backend.is_in_past() || !backend.core.site().can_write() {
         return Ok(());
     }
     let only_reads = !changes_or_locks(prepared);

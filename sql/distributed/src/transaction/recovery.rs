@@ -122,7 +122,7 @@ async fn make_first_contact(core: &Rc<Core>, replica_set: &str) -> Result<(), Sq
     }
     check_set_ownership(core, replica_set, &cluster_id(core).await?).await?;
     // Only the leader knows which of its commits are in progress. To a follower, each would look abandoned.
-    if core.is_read_only {
+    if !core.site().can_write() {
         return Ok(());
     }
     if !core.is_coordinator() {
@@ -141,7 +141,7 @@ pub async fn resolve_in_doubt(core: &Rc<Core>) -> Result<(), SqlError> {
 fn resolve_in_doubt_future(core: &Rc<Core>) -> BoxFuture<'_, Result<(), SqlError>> {
     Box::pin(async move {
         let mut shards = resolver::all_shards(core);
-        if core.is_read_only || (shards.is_empty() && core.in_doubt.is_empty()) {
+        if !core.site().can_write() || (shards.is_empty() && core.in_doubt.is_empty()) {
             return Ok(());
         }
         let (last_poll, now, formed) = (&core.remote_state.get().last_poll, core.instant(), core.replica_sets());

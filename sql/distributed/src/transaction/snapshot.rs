@@ -185,7 +185,7 @@ pub async fn begin_distributed_read(
     if !backend.core.has_remote_tiers() || backend.is_in_past() {
         return Ok(());
     }
-    if backend.core.is_read_only {
+    if !backend.core.site().can_write() {
         Box::pin(follower_reads::begin_statement(backend, prepared, alone, deadline)).await?;
         let is_stale = backend.accesses_remote_tables(prepared) && !is_plan_current(backend, prepared);
         return if is_stale { Err(rows_moved_error(prepared).into()) } else { Ok(()) };
@@ -219,7 +219,7 @@ pub async fn begin_distributed_read(
     {
         Box::pin(extensions::send_uncommitted(backend, false, deadline)).await?;
     }
-    if (runs_others || prepared.is_staged()) && !backend.core.is_reader() && backend.call_depth() == 0 {
+    if (runs_others || prepared.is_staged()) && backend.core.site().owns_shard() && backend.call_depth() == 0 {
         Box::pin(timestamps::await_parts_on_tables(backend, prepared, None, deadline)).await?;
     }
     if prepared.bound.as_ref().is_some_and(|bound| bound.flags.waits) {
@@ -309,7 +309,7 @@ fn ensure_current_placement(backend: &mut Backend, prepared: &Prepared) -> Resul
         return Ok(());
     }
     let (core, lasts) = (backend.core.clone(), needs_distributed_snapshot(backend.remote_state.get(), &backend.state));
-    if core.is_reader() && backend.remote_state.get().snapshot().is_some() {
+    if !core.site().owns_shard() && backend.remote_state.get().snapshot().is_some() {
         // Only the catalog shard knows the earlier placements.
         return Err(Failure::Move);
     }
@@ -377,7 +377,7 @@ async fn take_block_snapshot(backend: &mut Backend, deadline: Option<Instant>) -
                 shard.see_newest(txn);
                 txn.snapshot() < shard.newest()
             });
-            if is_bound_earlier && !core.is_reader() {
+            if is_bound_earlier && core.site().owns_shard() {
                 return Ok(());
             }
             Rc::new(DistributedSnapshot::new(&core, &backend.database, time))

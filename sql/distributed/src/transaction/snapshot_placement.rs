@@ -254,7 +254,7 @@ pub(crate) fn placement_at_snapshot(backend: &Backend) -> Option<Rc<Placement>> 
     let snapshot = state.snapshot().or(state.imported_snapshot.as_ref())?;
     if !pool::is_always_read_only(backend.remote_state.get(), &backend.state)
         || snapshot.database.oid != backend.database.oid
-        || backend.core.is_reader()
+        || !backend.core.site().owns_shard()
     {
         return None;
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use cairn_base::fault;
 use cairn_sql_exec::core::{Core, from_postgres_micros};
+use cairn_sql_exec::pipeline::Site;
 use cairn_sql_exec::transaction::timestamps;
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{SnapshotPin, Timestamp};
@@ -74,13 +75,14 @@ pub(crate) fn is_one_process(core: &Core) -> bool {
 
 /// Returns whether this core's own transactions run on the leader of the catalog shard.
 pub(crate) fn leads_catalog_shard(core: &Core) -> bool {
-    !core.is_reader() && !core.is_read_only
+    core.site() == Site::Primary
 }
 
 /// Returns whether this core is a coordinator in another process than the catalog shard.
 fn is_apart_from_catalog_shard(core: &Core) -> bool {
     let tiers = core.remote_tiers();
-    core.is_reader() && !tiers.iter().flat_map(|tier| &tier.clusters).any(|(name, _)| core.services.has_shard(name))
+    !core.site().owns_shard()
+        && !tiers.iter().flat_map(|tier| &tier.clusters).any(|(name, _)| core.services.has_shard(name))
 }
 
 impl SnapshotTime {
@@ -97,7 +99,7 @@ impl SnapshotTime {
             let began = clock.now();
             let (round, own) = Box::pin(join(round, timestamps::await_prepared_parts(core))).await;
             if !is_apart {
-                shards.insert(catalog_shard.clone(), if core.is_reader() { began } else { own });
+                shards.insert(catalog_shard.clone(), if core.site().owns_shard() { own } else { began });
             }
             for (shard, answer) in asked.zip(round) {
                 if let Some(answer) = answer? {

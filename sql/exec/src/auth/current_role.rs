@@ -108,14 +108,17 @@ pub fn is_bootstrap_superuser(settings: &Settings, activity: &SessionActivity) -
 }
 
 /// Hashes the current user's privileges, for plan cache keys. Returns 0 for a superuser.
+#[inline]
 pub(crate) fn privileges_stamp(backend: &Backend) -> u64 {
     if backend.expiring_table.is_none() && is_bootstrap_superuser(&backend.settings, &backend.activity) {
         return 0;
     }
     // The plan of an internal statement has passed no checks, so the user must not find it in the cache.
-    if backend.binds_as_owner {
-        return 0;
-    }
+    if backend.binds_as_owner { 0 } else { cached_privileges_stamp(backend) }
+}
+
+#[inline(never)]
+fn cached_privileges_stamp(backend: &Backend) -> u64 {
     let shared = backend.shared_catalog();
     let switched =
         backend.activity.switched.borrow().as_ref().map(|own| (own.role, own.caller.as_ref().map(|it| it.role)));

@@ -14,6 +14,7 @@ use crate::core::Core;
 use crate::core::reader::FastPathState;
 use crate::core::standby::LoadedMetadata;
 use crate::lease::cache::CatalogCache;
+use crate::pipeline::Site;
 
 /// How long a statement waits for a revoked cache before it is handed over. DDL revokes it for about two WAL writes.
 const CATALOG_WAIT: Duration = Duration::from_secs(1);
@@ -73,6 +74,7 @@ impl Core {
             self.next_random(),
         );
         let (cache, loaded, cluster_id) = (snapshot.cache.clone(), Cell::default(), RefCell::default());
+        core.site = Site::Coordinator;
         core.coordinator = Some(CoordinatorState { cache, loaded, cluster_id, own_shard });
         (core.reader, core.cumulative) = (Some(FastPathState::new(snapshot)), self.cumulative.clone());
         core.has_remote_tiers.set(true);
@@ -83,7 +85,7 @@ impl Core {
     /// Returns whether this is a coordinator other than the catalog shard.
     #[inline]
     pub fn is_coordinator(&self) -> bool {
-        self.coordinator.is_some()
+        self.site == Site::Coordinator
     }
 
     #[inline]

@@ -63,6 +63,7 @@ use crate::functions::domains::Domains;
 use crate::layers::{CoreSlot, Layers, Slot};
 use crate::lease::fence::Fences;
 use crate::lease::grantor::Grantor;
+use crate::pipeline::Site;
 use crate::plan::cache::PlanCache;
 use crate::plan::statistics::StatisticsCache;
 use crate::plugins::PluginHost;
@@ -249,6 +250,7 @@ pub struct Core {
     pub(crate) replica_sets: RefCell<Topology>,
     /// Whether other replica sets exist or may join.
     pub(crate) has_remote_tiers: Cell<bool>,
+    pub(crate) site: Site,
     /// Whether this core is read-only: on a follower, on a baked file, or a reader core.
     pub is_read_only: bool,
     /// The state of a reader core. `None` on the primary core.
@@ -396,6 +398,7 @@ impl Core {
             remote_state: layers.remote.new_core_state(gate.clone()),
             fast_path_gate: gate,
             layers,
+            site: Site::Primary,
             is_read_only: false,
             reader: None,
             coordinator: None,

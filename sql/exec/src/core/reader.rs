@@ -41,6 +41,7 @@ use crate::functions::placement::needs_catalog_shard;
 use crate::layers::Layers;
 use crate::lease::cache::{CatalogCache, NEVER};
 use crate::lease::grantor;
+use crate::pipeline::Site;
 use crate::plan::prepared::Prepared;
 use crate::transaction::explicit_locks::ExplicitLocks;
 use crate::transaction::local_locks::LocalLocks;
@@ -208,7 +209,7 @@ impl Core {
     /// Decides whether blocks may run on reader cores, and tells the shard which of its locks are table locks. A reader
     /// core can neither take a distributed snapshot nor know that this core refuses writes.
     fn update_reader_blocks(&self, published: &CatalogSnapshot) {
-        published.allows_blocks.store(!(self.has_remote_tiers() || self.is_read_only), Ordering::SeqCst);
+        published.allows_blocks.store(self.site().can_write() && !self.has_remote_tiers(), Ordering::SeqCst);
         let (databases, [first, second, ..]) = (self.databases.borrow(), table_lock_key(Oid(0)));
         let spaces = databases.values().map(|database| database.catalog_spaces.objects);
         self.with_shard(|shard| Readers::watch_tables(shard, spaces, [first, second]));
@@ -277,13 +278,13 @@ impl Core {
         core.load_catalogs(&catalog_snapshot.lock_catalogs().clone());
         let (reader, cumulative) =
             (Some(FastPathState::new(catalog_snapshot.clone())), core.cumulative.instance().register_core(true));
-        Ok(Rc::new(Self { is_read_only: true, reader, cumulative: Arc::new(cumulative), ..core }))
+        Ok(Rc::new(Self { site: Site::Reader, is_read_only: true, reader, cumulative: Arc::new(cumulative), ..core }))
     }
 
-    /// Returns whether this is a reader core.
+    /// Returns whether this is a reader core or a coordinator.
     #[inline]
     pub fn is_reader(&self) -> bool {
-        self.reader.is_some()
+        !self.site.owns_shard()
     }
 
     /// Sets the snapshot for the reader core's next statement. `schema_changed` means that DDL has committed since the

@@ -167,7 +167,7 @@ impl Core {
             .map(ReplicaSet::name)
             .filter(|name| !now.contains(name))
             .for_each(|name| self.mark_set_removed(&name));
-        if !self.is_read_only {
+        if self.site().can_write() {
             crate::lease::grantor::publish(self);
         }
     }

@@ -20,6 +20,7 @@ use crate::core::replica_sets::Topology;
 use crate::core::{Core, CoreConfig, Runtime, check_table_storage, initial_settings};
 use crate::failure::{catalog_error, txn_error};
 use crate::layers::Layers;
+use crate::pipeline::Site;
 use crate::time_travel::shards::followed_changes;
 
 /// The metadata that a core loads from its shard.
@@ -86,7 +87,7 @@ impl Core {
         };
         settings.set_internal("in_hot_standby", "on");
         let core = Self::assemble(config, settings, loaded, shard, analytics, clock, services, layers, seed);
-        Ok(Rc::new(Self { is_read_only: true, ..core }))
+        Ok(Rc::new(Self { site: Site::Follower, is_read_only: true, ..core }))
     }
 
     /// Opens a read-only core on the shard of a baked file.
@@ -109,7 +110,7 @@ impl Core {
             let message = "a baked database cannot have other tiers or replica sets";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
-        Ok(Rc::new(Self { is_read_only: true, ..core }))
+        Ok(Rc::new(Self { site: Site::Baked, is_read_only: true, ..core }))
     }
 
     /// Returns the error for an action that this read-only core refuses. A follower words it as PostgreSQL does.
@@ -123,7 +124,7 @@ impl Core {
 
     /// Returns whether this is the primary core of a baked file.
     pub(crate) fn is_baked(&self) -> bool {
-        self.is_read_only && !self.is_reader() && self.settings.get("in_hot_standby").is_ok_and(|value| value == "off")
+        self.site == Site::Baked
     }
 
     /// Reloads the catalogs if replicated records have changed them.
@@ -176,7 +177,7 @@ impl Core {
 
     /// Fails if a READ WRITE transaction is requested on a read-only core.
     pub(crate) fn check_access(&self, read_only: Option<bool>) -> Result<(), SqlError> {
-        if self.is_read_only && !self.is_reader() && read_only == Some(false) {
+        if self.site().forces_read_only() && read_only == Some(false) {
             return Err(self.read_only_error("set transaction read-write mode", SqlState::FEATURE_NOT_SUPPORTED));
         }
         Ok(())

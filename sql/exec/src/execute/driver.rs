@@ -4,6 +4,7 @@
 //! The statement then resumes where it stopped. It restarts only if a row that it locks has changed since its snapshot.
 //! The restart undoes the writes, notices, notifications, settings and deferred triggers of its routines and triggers too.
 
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -22,11 +23,13 @@ use cairn_txn::{TableLockMode, Wait};
 use crate::backend::Backend;
 use crate::client::Client;
 use crate::execute::modify::{self, InputRows};
+use crate::execute::on_demand::Demand;
 use crate::execute::sinks::{ClientOutput, CollectSink};
 use crate::execute::suspended::PendingRows;
 use crate::execute::{nested_calls, offload, remote_routines, routing, select};
 use crate::failure::Failure;
 use crate::functions::set_config;
+use crate::pipeline::StatementContext;
 use crate::plan::prepared::Prepared;
 use crate::plan::revalidate;
 use crate::quota;
@@ -65,6 +68,73 @@ pub struct Run<'a> {
     pub can_escalate: bool,
 }
 
+/// The execute stage of a statement whose rows go to its client.
+pub(crate) struct Started<'a> {
+    pub(crate) plan: Rc<ShortPlan>,
+    pub(crate) can_escalate: bool,
+    pub(crate) output: ClientOutput<'a>,
+    /// The outcome of the first time slice, if the immediate path has run it.
+    pub(crate) first_slice: Option<Result<Done, Stop>>,
+}
+
+impl<'a> Started<'a> {
+    /// The client must already have the row description.
+    #[inline]
+    pub(crate) fn new(
+        statement: &StatementContext<'a>,
+        plan: Rc<ShortPlan>,
+        can_escalate: bool,
+        demand: Option<Demand>,
+        client: &impl Client,
+    ) -> Self {
+        let prepared: &'a Prepared = statement.prepared;
+        let may_leave = can_escalate && prepared.query().is_some();
+        let mut output = ClientOutput::new(prepared.columns().unwrap_or(&[]), statement.options, may_leave, client);
+        if let Some(Demand::AtMost(rows)) = demand {
+            output.rows_wanted = rows as u64;
+        }
+        Self { plan, can_escalate, output, first_slice: None }
+    }
+
+    #[inline]
+    pub(crate) fn run_first_slice(
+        &mut self,
+        backend: &mut Backend,
+        statement: &StatementContext<'_>,
+        client: &mut impl Client,
+    ) -> Result<Done, Stop> {
+        let run = Run::of(statement, &self.plan, self.can_escalate);
+        let (limits, output) = (run.limits(backend), &mut self.output);
+        output.tries_single_row = !run.plan.is_single_row() && run.plan.has_single_row_form();
+        let slice = run.slice(backend, |backend| run.send_slice(backend, &limits, &[], output, client));
+        if run.can_escalate && slice.is_ok() {
+            run.prepared.escalation_backoff.succeed();
+        }
+        slice
+    }
+
+    /// Runs the plan to its end. See [`Run::drive`].
+    #[inline]
+    pub(crate) async fn send(
+        &mut self,
+        backend: &mut Backend,
+        statement: &StatementContext<'_>,
+        input: InputRows,
+        client: &mut impl Client,
+    ) -> Result<Option<Done>, Failure> {
+        let run = Run::of(statement, &self.plan, self.can_escalate);
+        let (limits, output, first) = (run.limits(backend), &mut self.output, &mut self.first_slice);
+        let attempt = |backend: &mut Backend, rows: &[Vec<Datum>]| {
+            first.take().unwrap_or_else(|| run.send_slice(backend, &limits, rows, output, client))
+        };
+        let done = run.drive(backend, input, attempt).await;
+        if !matches!(done, Ok(Some(_))) {
+            output.discard(client);
+        }
+        done
+    }
+}
+
 /// What the driver remembers between the stops of one statement.
 struct Progress {
     last_yield: Instant,
@@ -93,6 +163,19 @@ enum Next {
     Resume,
     Restart,
     Escalate,
+}
+
+impl<'a> Run<'a> {
+    #[inline]
+    fn of(statement: &StatementContext<'a>, plan: &'a ShortPlan, can_escalate: bool) -> Self {
+        Self {
+            plan,
+            prepared: statement.prepared,
+            params: statement.params,
+            deadline: statement.deadline,
+            can_escalate,
+        }
+    }
 }
 
 impl Run<'_> {
@@ -127,16 +210,8 @@ impl Run<'_> {
     ) -> Result<Option<T>, Failure> {
         let replays = backend.offloaded.calls.set_enabled(false);
         let mut progress = None;
-        // A participant's calls only prepare its next statement.
-        let applies_settings = !self.plan.is_single_row()
-            && self.prepared.has_side_effects()
-            && !backend.repeats_failures()
-            && !backend.activity.participant.get();
         let done = loop {
-            backend.statement.set_config.get_mut().can_suspend = applies_settings;
-            let slice = attempt(backend, &input.rows);
-            backend.statement.set_config.get_mut().can_suspend = false;
-            match slice {
+            match self.slice(backend, |backend| attempt(backend, &input.rows)) {
                 Ok(done) => break Ok(Some(done)),
                 Err(stop) => match Box::pin(self.handle(backend, stop, &mut progress, &mut input)).await {
                     Ok(true) => {}
@@ -156,32 +231,38 @@ impl Run<'_> {
         done
     }
 
-    /// Runs the plan to its end and sends its rows to the client. See [`Self::drive`].
+    /// Runs one time slice. Only during a slice can `set_config` suspend the statement.
     #[inline]
-    pub(crate) async fn send(
+    fn slice<T>(&self, backend: &mut Backend, work: impl FnOnce(&mut Backend) -> T) -> T {
+        // A participant's calls only prepare its next statement.
+        backend.statement.set_config.get_mut().can_suspend = !self.plan.is_single_row()
+            && self.prepared.has_side_effects()
+            && !backend.repeats_failures()
+            && !backend.activity.participant.get();
+        let done = work(backend);
+        backend.statement.set_config.get_mut().can_suspend = false;
+        done
+    }
+
+    /// Executes the plan for one time slice, and sends its rows to the client.
+    #[inline]
+    fn send_slice(
         &self,
         backend: &mut Backend,
-        input: InputRows,
+        limits: &Limits,
+        rows: &[Vec<Datum>],
         output: &mut ClientOutput<'_>,
         client: &mut impl Client,
-    ) -> Result<Option<Done>, Failure> {
-        let limits = self.limits(backend);
-        let attempt = |backend: &mut Backend, rows: &[Vec<Datum>]| {
-            let slice = |exec: &mut ExecContext<'_>, _: &EvalContext<'_>| {
-                exec.limits = limits;
-                output.execute(self.plan, exec, rows, client)
-            };
-            let done = backend.run_on_core(slice, self.params);
-            if done.is_err() || !output.pending.memory.matches(output.buffered_bytes) {
-                // The rows stay in the client's buffer until the statement ends, because it may restart.
-                let unsent = if done.is_err() { client.mark().saturating_sub(output.mark) } else { 0 };
-                charge_buffers(backend, &limits, &done, &mut output.pending.memory, output.buffered_bytes + unsent)?;
-            }
-            done
+    ) -> Result<Done, Stop> {
+        let slice = |exec: &mut ExecContext<'_>, _: &EvalContext<'_>| {
+            exec.limits = *limits;
+            output.execute(self.plan, exec, rows, client)
         };
-        let done = self.drive(backend, input, attempt).await;
-        if !matches!(done, Ok(Some(_))) {
-            output.discard(client);
+        let done = backend.run_on_core(slice, self.params);
+        if done.is_err() || !output.pending.memory.matches(output.buffered_bytes) {
+            // The rows stay in the client's buffer until the statement ends, because it may restart.
+            let unsent = if done.is_err() { client.mark().saturating_sub(output.mark) } else { 0 };
+            charge_buffers(backend, limits, &done, &mut output.pending.memory, output.buffered_bytes + unsent)?;
         }
         done
     }
@@ -269,7 +350,7 @@ impl Run<'_> {
         let objects = backend.database.catalog_spaces.objects;
         matches!(locks::try_lock_statement_tables(backend, self.prepared), Ok(None))
             && revalidate::is_plan_current(backend, self.prepared)
-            && (backend.core.is_reader()
+            && (!backend.core.site().owns_shard()
                 || backend.is_in_past()
                 || std::mem::take(&mut backend.statement.scratch.unlocked_partitions).into_iter().all(|partition| {
                     let tag = locks::table_tag(objects, partition);

@@ -31,7 +31,7 @@ fn is_plain(backend: &Backend, prepared: &Prepared) -> bool {
             || prepared.has_side_effects()
             || prepared.has_nested_calls())
         && !(backend.accesses_remote_tables(prepared)
-            || backend.core.is_read_only
+            || !backend.core.site().can_write()
             || backend.is_participant()
             || backend.is_in_past())
         && is_plan_current(backend, prepared)

@@ -11,15 +11,12 @@ pub mod nested_calls;
 pub mod offload;
 #[doc(hidden)]
 pub mod on_demand;
-pub mod point_read;
 pub mod remote_routines;
 pub mod remote_views;
 pub mod routing;
 #[doc(hidden)]
 pub mod row_buffer;
 pub mod select;
-#[doc(hidden)]
-pub mod single_row;
 pub mod sinks;
 pub mod stages;
 pub mod statements;
@@ -30,6 +27,6 @@ pub mod typed_rows;
 #[doc(hidden)]
 pub mod workers;
 
-pub use crate::compat::row_calls;
+pub use crate::compat::{point_read, row_calls};
 #[doc(hidden)]
 pub mod output;

@@ -20,15 +20,15 @@ use crate::backend::Backend;
 use crate::client::Client;
 use crate::command_name::command_name;
 use crate::core::Core;
-use crate::execute::driver::Run;
+use crate::execute::driver::{Run, Started};
 use crate::execute::empty_write::release_referencing_tables;
 use crate::execute::remote_routines::TableWatch;
-use crate::execute::sinks::ClientOutput;
 use crate::execute::stages::{self, statement_fragment};
 use crate::execute::statements::{Completed, ResultOptions};
 use crate::execute::suspended::{self, PendingRows};
 use crate::execute::{routing, select};
 use crate::failure::Failure;
+use crate::pipeline::StatementContext;
 use crate::plan::prepared::Prepared;
 use crate::plan::{prepare, variants};
 use crate::settings::Executor;
@@ -49,6 +49,16 @@ pub async fn run_write(
     deadline: Option<Instant>,
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
+    begin_write(backend, &prepared)?;
+    let (plan, can_escalate) = choose_write_plan_for(backend, &prepared, Some(params))?;
+    options.describe_to(&prepared, client);
+    let statement = StatementContext { prepared: &prepared, params, options, deadline };
+    continue_write(backend, &statement, &mut Started::new(&statement, plan, can_escalate, None, client), client).await
+}
+
+/// Checks that the transaction may write the statement's tables.
+#[inline]
+pub(crate) fn begin_write(backend: &mut Backend, prepared: &Prepared) -> Result<(), SqlError> {
     if let Some(statement) = prepared.statement() {
         backend.check_tables_writable(command_name(statement), prepared.tables())?;
     }
@@ -56,28 +66,51 @@ pub async fn run_write(
     if backend.statement.frame.inherited_view.take().is_some() {
         backend.statement.scratch.view = None;
     }
-    let (mut plan, mut can_escalate) = choose_write_plan_for(backend, &prepared, Some(params))?;
-    options.describe_to(&prepared, client);
-    let mut output = ClientOutput::new(prepared.columns().unwrap_or(&[]), options, false, client);
+    Ok(())
+}
+
+/// Runs a write to its end.
+pub(crate) async fn continue_write(
+    backend: &mut Backend,
+    statement: &StatementContext<'_>,
+    started: &mut Started<'_>,
+    client: &mut impl Client,
+) -> Result<Completed, Failure> {
+    let StatementContext { prepared, params, deadline, .. } = *statement;
     let done = loop {
-        let input = match plan.row_query() {
-            Some(query) => Box::pin(find_input_rows(backend, query, &prepared, params, deadline)).await?,
+        let input = match started.plan.row_query() {
+            Some(query) => Box::pin(find_input_rows(backend, query, prepared, params, deadline)).await?,
             None => InputRows::default(),
         };
-        let run = Run { plan: &plan, prepared: &prepared, params, deadline, can_escalate };
-        match run.send(backend, input, &mut output, client).await? {
+        match started.send(backend, statement, input, client).await? {
             Some(done) => break done,
-            None => (plan, can_escalate) = (prepare::write_plan(backend, &prepared, true)?, false),
+            None => (started.plan, started.can_escalate) = (prepare::write_plan(backend, prepared, true)?, false),
         }
     };
     if done.rows == 0 {
-        release_referencing_tables(backend, &prepared);
+        release_referencing_tables(backend, prepared);
     }
     backend.flush_if_full(deadline, client).await?;
-    if !output.pending.rows.is_empty() {
-        return Ok(Completed::Suspended(output.pending));
+    if !started.output.pending.rows.is_empty() {
+        return Ok(Completed::Suspended(std::mem::take(&mut started.output.pending)));
     }
-    Ok(Completed::Tag(write_tag(&prepared, done.rows)?))
+    Ok(Completed::Tag(write_tag(prepared, done.rows)?))
+}
+
+/// Returns the tag of a write that has sent all its rows in its first time slice.
+#[inline]
+pub(crate) fn complete_write(
+    backend: &mut Backend,
+    prepared: &Prepared,
+    params: &[Datum],
+    count: u64,
+) -> Result<Tag, Failure> {
+    let tag = write_tag(prepared, count)?;
+    if count == 0 {
+        release_referencing_tables(backend, prepared);
+        check_constant_errors(backend, prepared, params, Ok(Completed::Tag(tag.clone())))?;
+    }
+    Ok(tag)
 }
 
 /// Decides who finds the rows of a write. Also returns whether the analytics executor can still take that over.
@@ -306,7 +339,7 @@ pub fn check_constant_errors(
     written: Result<Completed, Failure>,
 ) -> Result<Completed, Failure> {
     let matters = match &written {
-        Ok(Completed::Tag(_)) => true,
+        Ok(Completed::Tag(tag)) => tag.parts().1.unwrap_or(0) == 0,
         Err(Failure::Sql(_)) => backend.connection.sequences.borrow().has_allocations(),
         _ => false,
     };

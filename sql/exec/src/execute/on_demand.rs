@@ -70,6 +70,12 @@ pub fn replace_demand(transaction: &mut TransactionState, demand: Option<Demand>
     std::mem::replace(&mut transaction.active()?.on_demand.demand, demand)
 }
 
+/// Returns whether the next statement must return its rows in batches.
+#[inline]
+pub(crate) fn is_batch_wanted(transaction: &TransactionState) -> bool {
+    transaction.active_ref().is_some_and(|active| matches!(active.on_demand.demand, Some(Demand::Batch(_))))
+}
+
 /// A query between two fetches.
 pub(crate) struct OnDemandQuery {
     prepared: Rc<Prepared>,

@@ -20,13 +20,13 @@ use crate::backend::Backend;
 use crate::client::Client;
 use crate::command_name::command_name;
 use crate::core::activity;
-use crate::execute::driver::Run;
+use crate::execute::driver::{Run, Started};
 use crate::execute::modify::InputRows;
 use crate::execute::on_demand::{self, Demand};
 #[doc(hidden)]
 pub use crate::execute::routing::choose_executor_for;
 pub use crate::execute::routing::{Route, choose_executor, fallback_plan, needs_core};
-use crate::execute::sinks::{ClientOutput, CollectSink};
+use crate::execute::sinks::CollectSink;
 use crate::execute::stages::statement_fragment;
 use crate::execute::statements::{Completed, ResultOptions};
 use crate::execute::suspended::{self, PendingRows};
@@ -35,6 +35,7 @@ use crate::failure::{Failure, txn_error};
 use crate::functions::host::PoolHost;
 use crate::functions::set_config::SharedSettingChanges;
 use crate::layers::BoxFuture;
+use crate::pipeline::StatementContext;
 use crate::plan::prepared::Prepared;
 use crate::transaction::partition_locks::lock_query_partitions;
 use crate::transaction::{locks, notify, timestamps};
@@ -62,10 +63,8 @@ pub async fn run_query(
         remote_views::use_numbered_view(backend);
     }
     let demand = on_demand::replace_demand(&mut backend.state, None);
-    let route = match demand {
-        None => choose_executor_for(backend, &prepared, Some(params))?,
-        Some(_) => on_demand::choose_route(backend, &prepared, params)?,
-    };
+    let route = choose_route(backend, &prepared, params, demand)?;
+    let statement = StatementContext { prepared: &prepared, params, options, deadline };
     if let (Route::Short(plan), Some(Demand::Batch(rows))) = (&route, demand)
         && !plan.is_single_row()
         && on_demand::can_continue(backend, &prepared, plan)
@@ -98,25 +97,56 @@ pub async fn run_query(
             return Ok(if sent < limit { Completed::rows("SELECT", sent) } else { Completed::Suspended(pending) });
         }
     } else if let Route::Short(plan) = route {
-        let run =
-            Run { plan: &plan, prepared: &prepared, params, deadline, can_escalate: !needs_core(&prepared, &plan) };
-        let mut output = ClientOutput::new(prepared.columns().unwrap_or(&[]), options, run.can_escalate, client);
-        if let Some(Demand::AtMost(rows)) = demand {
-            output.rows_wanted = rows as u64;
-        }
-        if run.send(backend, InputRows::default(), &mut output, client).await?.is_some() {
-            if !output.pending.rows.is_empty() {
-                return Ok(Completed::Suspended(output.pending));
-            }
-            backend.flush_if_full(deadline, client).await?;
-            return Ok(Completed::rows("SELECT", output.sent));
-        }
+        let can_escalate = !needs_core(&prepared, &plan);
+        let mut started = Started::new(&statement, plan, can_escalate, demand, client);
+        return continue_query(backend, &statement, &mut started, client).await;
     }
+    Box::pin(run_on_analytics(backend, &statement, client)).await
+}
+
+/// Chooses the executor for a query of which a routine may want only some rows.
+#[inline]
+pub(crate) fn choose_route(
+    backend: &Backend,
+    prepared: &Prepared,
+    params: &[Datum],
+    demand: Option<Demand>,
+) -> Result<Route, SqlError> {
+    match demand {
+        None => choose_executor_for(backend, prepared, Some(params)),
+        Some(_) => on_demand::choose_route(backend, prepared, params),
+    }
+}
+
+/// Runs a query on the core to its end, or until it escalates.
+pub(crate) async fn continue_query(
+    backend: &mut Backend,
+    statement: &StatementContext<'_>,
+    started: &mut Started<'_>,
+    client: &mut impl Client,
+) -> Result<Completed, Failure> {
+    if started.send(backend, statement, InputRows::default(), client).await?.is_none() {
+        return Box::pin(run_on_analytics(backend, statement, client)).await;
+    }
+    if !started.output.pending.rows.is_empty() {
+        return Ok(Completed::Suspended(std::mem::take(&mut started.output.pending)));
+    }
+    backend.flush_if_full(statement.deadline, client).await?;
+    Ok(Completed::rows("SELECT", started.output.sent))
+}
+
+async fn run_on_analytics(
+    backend: &mut Backend,
+    statement: &StatementContext<'_>,
+    client: &mut impl Client,
+) -> Result<Completed, Failure> {
+    let StatementContext { prepared, params, options, deadline } = *statement;
     if backend.repeats_failures() {
         return Err(Failure::RetryOnPrimary);
     }
     backend.consecutive_reads = 0;
-    prepared = locks::lock_local_tables(backend, prepared, deadline).await?;
+    // An autocommit read has no locks yet, and DDL can run while the pool reads.
+    let prepared = locks::lock_local_tables(backend, prepared.clone(), deadline).await?;
     if let Some(query) = prepared.query().filter(|_| !prepared.is_fragment)
         && lock_query_partitions(backend, (Some(query), &*prepared), params, None, deadline).await?
     {

@@ -26,6 +26,8 @@ pub(crate) struct ClientOutput<'a> {
     pub(crate) rows_wanted: u64,
     /// Whether the statement can move to the analytics executor.
     can_escalate: bool,
+    /// Whether the next time slice first tries the form of the plan that ignores disabled triggers.
+    pub(crate) tries_single_row: bool,
     /// The position of the first row in the client's buffer.
     pub(crate) mark: usize,
     pub(crate) sent: u64,
@@ -56,6 +58,7 @@ impl<'a> ClientOutput<'a> {
             rows_max,
             rows_wanted: u64::MAX,
             can_escalate,
+            tries_single_row: false,
             mark: client.mark(),
             sent: 0,
             pending,
@@ -75,7 +78,12 @@ impl<'a> ClientOutput<'a> {
         if self.sent > 0 && !exec.scratch.can_resume() {
             self.discard(client);
         }
-        plan.execute_with_rows(exec, rows, &mut ClientSink { client, context: exec.eval, output: self })
+        let tries_single_row = std::mem::take(&mut self.tries_single_row);
+        let sink = &mut ClientSink { client, context: exec.eval, output: self };
+        if tries_single_row && let Some(done) = plan.execute_single_row(exec, sink)? {
+            return Ok(done);
+        }
+        plan.execute_with_rows(exec, rows, sink)
     }
 
     /// Takes back all rows.

@@ -80,6 +80,9 @@ pub fn defer_notices(backend: &mut Backend, notices: &mut Vec<(Severity, SqlErro
 /// Sends the notices that functions raised during the statement.
 #[inline]
 pub fn send_deferred_notices(backend: &mut Backend, client: &mut impl Client) {
+    if backend.statement.deferred_notices.is_empty() && backend.statement.deferred_notice_bytes == 0 {
+        return;
+    }
     backend.statement.deferred_notice_bytes = 0;
     for (severity, notice) in backend.statement.deferred_notices.drain(..) {
         client.notice(severity, &notice);
@@ -129,11 +132,11 @@ impl Backend {
         self.connection.proof.fresh = false;
         self.remote.on_begin_statement(self);
         self.offloaded.calls.begin();
-        let core = self.core.clone();
+        let core = &self.core;
         let active = self.state.active().expect("a transaction was begun");
         active.has_run_statement = true;
         // A failed statement does not return its sequence values, as in PostgreSQL.
-        self.connection.sequences.borrow_mut().keep_allocations();
+        self.connection.sequences.get_mut().keep_allocations();
         let holds = self.settings.decoded().holds_snapshot || active.txn.holds_snapshot();
         let begun = core.with_shard(|shard| {
             if !holds && self.statement.frame.call_depth == 0 {
@@ -192,11 +195,16 @@ impl Backend {
         self.connection.sequences.borrow_mut().undo_allocations(&self.core);
     }
 
+    /// Makes the statement's sequence values permanent, and logs the new positions.
+    pub(crate) fn store_sequence_values(&mut self) -> Result<(), SqlError> {
+        self.connection.sequences.get_mut().keep_allocations();
+        control::flush_sequences(self)
+    }
+
     /// Ends a statement: stores sequence positions, reports captured row changes, and applies settings and other
     /// deferred side effects.
     pub async fn end_statement(&mut self, deadline: Option<Instant>, client: &mut impl Client) -> Result<(), Failure> {
-        self.connection.sequences.borrow_mut().keep_allocations();
-        control::flush_sequences(self)?;
+        self.store_sequence_values()?;
         if std::mem::take(&mut self.connection.sequences.get_mut().must_revoke) {
             drop(crate::lease::revoke_caches(self).await?);
         }

@@ -88,7 +88,7 @@ impl Rows {
         Self { count, ..self }
     }
 
-    pub(super) fn truncate(&mut self, len: usize) {
+    pub(crate) fn truncate(&mut self, len: usize) {
         self.len = self.len.min(len);
         self.values.truncate(self.len * self.width);
     }
@@ -101,6 +101,7 @@ impl RowSink for Rows {
 }
 
 /// A client that stores the rows of one statement, within its role's memory limit.
+#[derive(Default)]
 pub struct RowCollector {
     /// The rows so far.
     pub rows: Rows,

@@ -124,7 +124,7 @@ impl<'a> LazyFacts<'a> {
     /// Returns the value of `transaction_read_only`. Autocommit reads are read-only internally, but show the session's
     /// mode. A follower always shows `on`, like a hot standby.
     fn shows_read_only(&self) -> bool {
-        if self.core.is_read_only && !self.core.is_reader() {
+        if self.core.site().forces_read_only() {
             return true;
         }
         match self.modes.has_forced_access {

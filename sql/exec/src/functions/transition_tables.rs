@@ -24,11 +24,7 @@ impl SessionActivity {
     /// Hashes the names and the table of the visible transition tables, on which binding depends. It is 0 without any.
     #[inline]
     pub(crate) fn transition_stamp(&self) -> u64 {
-        self.transition_tables.borrow().as_ref().map_or(0, |visible| {
-            let mut hasher = rustc_hash::FxHasher::default();
-            (visible.table.oid, &visible.trigger.old_table, &visible.trigger.new_table).hash(&mut hasher);
-            hasher.finish()
-        })
+        self.transition_tables.borrow().as_deref().map_or(0, TransitionTables::stamp)
     }
 
     /// Evaluates `procedure::TRANSITION_ROWS`.
@@ -37,5 +33,14 @@ impl SessionActivity {
             (Some(visible), [Datum::Bool(is_new)]) => Ok(visible.rows[usize::from(*is_new)].clone()),
             _ => Err(SqlError::unsupported("reading a transition table outside its trigger function")),
         }
+    }
+}
+
+impl TransitionTables {
+    #[cold]
+    fn stamp(&self) -> u64 {
+        let mut hasher = rustc_hash::FxHasher::default();
+        (self.table.oid, &self.trigger.old_table, &self.trigger.new_table).hash(&mut hasher);
+        hasher.finish()
     }
 }

@@ -78,11 +78,17 @@ pub(crate) fn roles_stamp(shared: &Shared) -> u64 {
 
 impl PlanCache {
     /// [`roles_stamp`] of the committed roles, computed once for each version of them.
+    #[inline]
     pub(crate) fn roles_stamp(&mut self, shared: &Arc<Shared>) -> u64 {
         match &self.roles {
             Some((known, stamp)) if Arc::ptr_eq(known, shared) => *stamp,
-            _ => self.roles.insert((shared.clone(), roles_stamp(shared))).1,
+            _ => self.hash_roles(shared),
         }
+    }
+
+    #[cold]
+    fn hash_roles(&mut self, shared: &Arc<Shared>) -> u64 {
+        self.roles.insert((shared.clone(), roles_stamp(shared))).1
     }
 
     /// Returns the statement for this key, if it was bound to this catalog version.

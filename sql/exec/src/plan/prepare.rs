@@ -25,8 +25,8 @@ use crate::plan::revalidate::params_of;
 use crate::plan::variants;
 use crate::time_travel::StatementHistory;
 use crate::transaction::handover::Mobility;
+use crate::transaction::in_doubt;
 use crate::transaction::state::TransactionState;
-use crate::transaction::{in_doubt, temp_objects};
 
 /// A statement of a simple query, with the values of its parameterized literals.
 pub struct ParameterizedStatement {
@@ -295,15 +295,21 @@ pub fn binding_version(backend: &Backend, catalog: &Catalog) -> u64 {
 }
 
 /// Hashes the session state that binding depends on. The plan cache's documentation lists it.
+#[inline]
 pub(crate) fn binding_stamp(backend: &Backend) -> u64 {
-    let roles = match backend.uncommitted_shared() {
-        Some(uncommitted) => roles_stamp(&uncommitted),
-        None => backend.core.plans.borrow_mut().roles_stamp(&backend.core.shared.borrow()),
+    let roles = match backend.state.active_ref().is_some_and(|active| active.shared.is_some()) {
+        true => uncommitted_roles_stamp(backend),
+        false => backend.core.plans.borrow_mut().roles_stamp(&backend.core.shared.borrow()),
     };
     backend.settings.decoded().stamps.binding()
         ^ current_role::privileges_stamp(backend)
         ^ roles
         ^ backend.activity.transition_stamp()
+}
+
+#[cold]
+fn uncommitted_roles_stamp(backend: &Backend) -> u64 {
+    roles_stamp(&backend.shared_catalog())
 }
 
 pub(super) fn plan_cache_key(backend: &Backend, text: &str, types: &[TypeId], literals: &str) -> PlanKey {
@@ -337,7 +343,7 @@ pub(super) fn cached_plan(backend: &Backend, key: &PlanKey) -> Option<Rc<Prepare
     if backend.has_private_catalog() {
         return None;
     }
-    let version = temp_objects::shared_version(backend);
+    let version = backend.catalog_version();
     backend.core.plans.borrow_mut().get(key, version)
 }
 

@@ -20,6 +20,7 @@ use cairn_sql_types::Type;
 use cairn_txn::TableLockMode;
 
 use crate::cumulative::CachedEntry;
+use crate::pipeline::Needs;
 use crate::plan::backoff::Backoff;
 use crate::plan::portable::PortableStatement;
 use crate::plan::source::LiteralContext;
@@ -76,6 +77,8 @@ pub struct Prepared {
     shard_table: OnceCell<Option<Oid>>,
     /// Its entry in `pg_stat_statements`.
     pub(crate) statistics_entry: CachedEntry,
+    /// See [`Self::needs`].
+    needs: OnceCell<Needs>,
     /// Whether it has constant expressions to fold.
     pub has_constants: OnceCell<bool>,
     /// Whether a reader core can run it.
@@ -134,6 +137,7 @@ impl Prepared {
             foreign_key_tables: OnceCell::new(),
             shard_table: OnceCell::new(),
             statistics_entry: RefCell::default(),
+            needs: OnceCell::new(),
             has_constants: OnceCell::new(),
             runs_on_reader: OnceCell::new(),
             fast_path: OnceCell::new(),
@@ -227,6 +231,18 @@ impl Prepared {
     #[inline]
     pub fn statement(&self) -> Option<&Statement> {
         self.bound.as_ref().map(|bound| &bound.statement)
+    }
+
+    /// Returns what it needs to run.
+    #[inline]
+    pub(crate) fn needs(&self) -> Needs {
+        *self.needs.get_or_init(|| Needs::of(self))
+    }
+
+    /// Returns its plan, if it has one that reads or writes one row by a key. No statistics can change such a plan.
+    #[inline]
+    pub(crate) fn single_row_plan(&self) -> Option<Rc<ShortPlan>> {
+        self.short.borrow().as_ref()?.plan.as_ref().ok().filter(|plan| plan.has_single_row_form()).cloned()
     }
 
     /// Returns the text that was bound, with parameters in place of any parameterized literals.

@@ -171,6 +171,12 @@ static DEFINITIONS: &[Definition] = &[
         "Confines REPEATABLE READ and READ ONLY transactions to one replica set.",
     ),
     hidden(setting(
+        "cairn.fast_paths",
+        "on",
+        Kind::Bool,
+        "Lets simple statements skip the general path; off is for testing.",
+    )),
+    hidden(setting(
         "cairn.handover_position",
         "0",
         Kind::Counted(None, 0, i32::MAX as i64),

@@ -42,18 +42,18 @@ impl CoreHistory {
 impl Core {
     /// Returns `cairn_tx()`. A follower does not know how far the leader's clock has come, so it ignores its own.
     pub(crate) fn transaction_boundary(&self) -> i64 {
-        if self.has_remote_tiers() && !self.is_read_only {
+        if self.has_remote_tiers() && self.site().can_write() {
             // The other shards observe this clock.
             let boundary = self.shared_clock().now().advance(self.clock.wall_micros());
             self.shared_clock().observe(Timestamp(boundary.0 - 1));
             return transaction_id(boundary);
         }
-        transaction_id(self.history.floor.boundary(if self.is_read_only { 0 } else { self.clock.wall_micros() }))
+        transaction_id(self.history.floor.boundary(if self.site().can_write() { self.clock.wall_micros() } else { 0 }))
     }
 
     /// Removes some dropped tables and indexes that have left the history. The server calls this periodically.
     pub fn drop_expired_spaces(&self) -> Result<(), SqlError> {
-        if self.is_read_only {
+        if !self.site().can_write() {
             return Ok(());
         }
         let mut next = self.history.next_retired.get();

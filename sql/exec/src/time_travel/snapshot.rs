@@ -43,7 +43,7 @@ fn invalid(message: &str) -> SqlError {
 /// Returns the timestamp of the snapshot at a point in time. An interval counts from the start of the statement.
 pub(super) fn resolve(backend: &Backend, time: &PointInTime, params: &[Datum]) -> Result<Timestamp, SqlError> {
     backend.require_catalog_shard()?;
-    if backend.core.is_reader() {
+    if !backend.core.site().owns_shard() {
         return Err(retry_on_primary_error());
     }
     let (PointInTime::SystemTime(expr) | PointInTime::Before(expr)) = time;
@@ -87,7 +87,7 @@ fn begin_at(backend: &Backend, at: Timestamp) -> Result<(Txn, LogIndex), SqlErro
     if core.is_baked() {
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "time travel is not supported in a baked database"));
     }
-    if core.is_read_only && core.with_shard(|shard| History::is_on(shard) && at > shard.newest()) {
+    if !core.site().can_write() && core.with_shard(|shard| History::is_on(shard) && at > shard.newest()) {
         let message = "the requested time is after the last commit that this read-only instance has";
         let error = SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
         return Err(error.hint("Ask for an earlier time, or connect to the leader."));

@@ -21,6 +21,7 @@ use crate::failure::{Failure, catalog_error, serialization_failure, txn_error};
 use crate::functions::side_effects;
 use crate::layers::BoxFuture;
 use crate::lease::grantor;
+use crate::pipeline::Site;
 use crate::schema_messages;
 use crate::settings::assign;
 use crate::time_travel;
@@ -87,7 +88,7 @@ pub(super) fn begin_transaction(
     let level = local_isolation(backend, isolation, access);
     backend.remote.on_begin(backend);
     // A transaction on a reader core moves before it writes.
-    let is_read_only = backend.core.is_read_only && !backend.core.is_reader();
+    let is_read_only = backend.core.site().forces_read_only();
     let (access, txn_access) = if is_read_only { (Access::ReadOnly, Access::ReadOnly) } else { (access, txn_access) };
     let mut txn = backend.core.with_shard(|shard| shard.begin_after(level, txn_access, after)).map_err(txn_error)?;
     let timeout = backend.settings.decoded().lock_timeout_ms;
@@ -272,6 +273,8 @@ async fn run_pre_commit(backend: &mut Backend) -> Result<(), Failure> {
 impl Backend {
     /// Runs `work` with the shard and the running transaction.
     pub fn with_txn<T>(&mut self, work: impl FnOnce(&mut Shard, &mut Txn) -> T) -> T {
+        // `work` may release locks.
+        self.transaction.held_tables.forget();
         let active = self.state.active().expect("a transaction is running");
         self.core.with_shard(|shard| work(shard, &mut active.txn))
     }
@@ -282,6 +285,7 @@ pub async fn commit_transaction(backend: &mut Backend, client: &mut impl Client)
     if backend.audit.needs_outcome {
         return Box::pin(audit::commit(backend, client)).await;
     }
+    // Triggers and cursors come first, because they can run any statement: DDL, or a write on one more shard.
     if (has_deferred_triggers(backend)
         || matches!(backend.state, TransactionState::Block(_)) && backend.dispatcher.has_new_holdable_cursor(backend))
         && let Err(error) = Box::pin(run_deferred_calls(backend, client)).await
@@ -289,6 +293,7 @@ pub async fn commit_transaction(backend: &mut Backend, client: &mut impl Client)
         abort_transaction(backend, client);
         return Err(error);
     }
+    // These add catalog rows and messages to the transaction, so they precede the choice of the commit protocol.
     if backend.state.active_ref().is_some_and(|active| active.catalog.is_some())
         && let Err(error) =
             store_additive_changes(backend).await.and_then(|()| schema_messages::send_changed_sequences(backend))
@@ -297,6 +302,7 @@ pub async fn commit_transaction(backend: &mut Backend, client: &mut impl Client)
         return Err(error);
     }
     let changes_schema = |active: &ActiveTransaction| active.catalog.is_some() || active.shared.is_some();
+    // Other instances must give up their cached catalogs before a schema change is logged.
     if backend.core.grants_leases() && backend.state.active_ref().is_some_and(changes_schema) {
         return Box::pin(grantor::commit_schema_change(backend, client)).await;
     }
@@ -358,6 +364,7 @@ pub async fn commit_local(backend: &mut Backend, client: &mut impl Client) -> Re
         abort_transaction(backend, client);
         return Err(failure.into());
     }
+    // A full queue must fail the transaction while it can still abort.
     if !backend.transaction.pending_notifications.is_empty() {
         let room = backend.core.notifications.borrow().check_capacity(&backend.transaction.pending_notifications);
         if let Err(error) = room {
@@ -378,10 +385,12 @@ pub async fn commit_local(backend: &mut Backend, client: &mut impl Client) -> Re
         suspended_reads,
         ..
     } = active;
+    // Validation must see the reads of queries that are still suspended on the pool.
     for reads in &suspended_reads {
         backend.core.with_shard(|shard| shard.absorb(&mut txn, reads));
     }
     let changes_schema = catalog.is_some() || shared.is_some();
+    // Reader cores stop before the commit, or they would read the new rows with the old catalog.
     let schema_change = if changes_schema { backend.core.begin_schema_change() } else { None };
     let id = txn.id();
     let result = match backend.core.with_shard(|shard| shard.take_writes(&mut txn)) {
@@ -393,7 +402,9 @@ pub async fn commit_local(backend: &mut Backend, client: &mut impl Client) -> Re
     };
     backend.statistics.count_transaction(result.is_ok());
     backend.core.transaction_ids.borrow_mut().finish(backend.process, result.as_ref().ok());
+    // The commit has released its locks. No await may precede this, or a woken statement would run its outdated plan.
     if let Ok(commit) = &result {
+        debug_assert!(!commit.wrote || backend.core.site() == Site::Primary, "only a primary core has a log");
         let catalog = catalog.map(|private| backend.database.merge(private));
         if let Some(mut change) = shared {
             change.shared = change.merged(shared_base.as_ref(), &backend.core);
@@ -407,9 +418,12 @@ pub async fn commit_local(backend: &mut Backend, client: &mut impl Client) -> Re
         }
         backend.core.apply_sequence_changes(&backend.catalog(), &sequences);
     }
+    // The clean-up would discard the notifications.
     let pending = (!backend.transaction.pending_notifications.is_empty())
         .then(|| std::mem::take(&mut backend.transaction.pending_notifications));
     clean_up_transaction(backend, result.is_ok(), client);
+    debug_assert!(backend.transaction_locks.is_empty(), "the clean-up releases the advisory locks");
+    // A large transaction releases its locks in steps. The client's next statement must not find them.
     backend.core.release_locks(id).await;
     let commit = match result {
         Ok(commit) => commit,
@@ -418,6 +432,7 @@ pub async fn commit_local(backend: &mut Backend, client: &mut impl Client) -> Re
             return Err(error);
         }
     };
+    // A sequence must not repeat a value that the client has seen, so its position must be durable too.
     let wait = commit.wait.unwrap_or(LogIndex::ZERO).max(wait);
     match pending {
         _ if backend.defers_durability && !changes_schema => {
@@ -431,11 +446,14 @@ pub async fn commit_local(backend: &mut Backend, client: &mut impl Client) -> Re
         }
         None => wait_durable(backend, wait).await?,
         Some(pending) => {
+            // They are queued now, in commit order, but a listener gets them only once the commit cannot be lost.
             notify::commit_notifications(backend, pending, wait);
             wait_durable(backend, wait).await?;
             backend.core.notifications.borrow_mut().release(wait);
         }
     }
+    // Reader cores see only durable rows, so they get the new catalog no earlier. After a log failure they stay suspended.
+    debug_assert!(!changes_schema || wait <= backend.core.waits.durable_index());
     backend.core.end_schema_change(schema_change);
     if commit.wrote {
         backend.activity.committed_at.set(commit.at);

@@ -130,7 +130,7 @@ impl TransactionIds {
 
 /// Returns whether this core sees the outcome of every transaction. If not, an ID is derived from the start time.
 pub(crate) fn tracks_ids(core: &Core) -> bool {
-    !core.has_remote_tiers() && (!core.is_read_only || core.is_reader())
+    !core.has_remote_tiers() && !core.site().forces_read_only()
 }
 
 /// Evaluates a function of this module for the statement that the session `process` began at `statement_start`.
@@ -141,7 +141,7 @@ pub(crate) fn call(
     name: &str,
     args: &[Datum],
 ) -> Result<Datum, SqlError> {
-    if core.is_reader() {
+    if !core.site().owns_shard() {
         return Err(retry_on_primary_error());
     }
     let misplaced = || SqlError::unsupported(format!("calling {name}() in this context"));

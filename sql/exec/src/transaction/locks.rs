@@ -25,6 +25,7 @@ use crate::execute::offload::OffloadedCalls;
 use crate::execute::statements::is_plain_read;
 use crate::failure::{Failure, catalog_error, txn_error};
 use crate::lease::{fence, grantor};
+use crate::pipeline::Site;
 use crate::plan::prepared::Prepared;
 use crate::plan::{prepare, revalidate};
 use crate::time_travel;
@@ -75,7 +76,7 @@ pub fn would_wait(shard: &Shard, txn: Option<&Txn>, objects: SpaceId, prepared: 
 #[doc(hidden)]
 pub fn may_be_moving(core: &Core, objects: SpaceId, prepared: &Prepared) -> bool {
     core.has_remote_tiers()
-        && !core.is_reader()
+        && core.site().owns_shard()
         && core
             .with_shard(|shard| would_wait(shard, None, objects, prepared) && Parts::oldest_undecided(shard).is_some())
 }
@@ -150,19 +151,17 @@ pub fn try_lock_statement_tables(backend: &mut Backend, prepared: &Prepared) -> 
     if backend.is_in_past() {
         return time_travel::check_past_statement(backend, prepared).map(|()| None);
     }
-    if backend.core.is_coordinator() {
-        return table_locks::lock_statement(backend, prepared).map(|()| None);
+    match backend.core.site() {
+        Site::Coordinator => return table_locks::lock_statement(backend, prepared).map(|()| None),
+        Site::Reader => return on_reader::lock_tables(&backend.core, &backend.connection, prepared).map(|()| None),
+        Site::Primary | Site::Follower | Site::Baked => fence::check(backend, prepared)?,
     }
-    if backend.repeats_failures() {
-        return on_reader::lock_tables(&backend.core, &backend.connection, prepared).map(|()| None);
-    }
-    fence::check(backend, prepared)?;
-    let (core, objects) = (backend.core.clone(), backend.database.catalog_spaces.objects);
+    let (core, objects) = (&backend.core, backend.database.catalog_spaces.objects);
     let key_tables = prepared.foreign_key_tables(|| backend.catalog());
     let (placement, old) = (backend.snapshot_placement(), OldSnapshot::of(backend));
     // A follower's locks never wait. They only detect the changes that are newer than the snapshot.
     let mut partitions = Vec::new();
-    if core.is_read_only {
+    if core.site().forces_read_only() {
         let catalog = backend.catalog();
         for table in
             prepared.tables().iter().filter_map(|used| catalog.table(used.table)).filter(|own| !own.is_distributed())
@@ -204,7 +203,10 @@ fn has_row_security(catalog: &Catalog, table: Oid) -> bool {
 /// Waits for a row or table lock.
 pub async fn wait_for_lock(backend: &mut Backend, ticket: Ticket, deadline: Option<Instant>) -> Result<(), SqlError> {
     let granted = backend.core.waits.lock(ticket);
-    backend.core.services.kick();
+    // Maintenance ends the wait at `lock_timeout`.
+    if backend.core.with_shard(|shard| shard.next_deadline()).is_some() {
+        backend.core.services.kick();
+    }
     // The lock table detects deadlocks among row locks, but a cycle may also include an advisory lock.
     if backend.core.advisory.has_waiters()
         && let Some(deadlock) = backend.core.detect_deadlock(backend.process)

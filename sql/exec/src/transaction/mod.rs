@@ -10,6 +10,7 @@ pub mod descriptors;
 #[doc(hidden)]
 pub mod explicit_locks;
 pub mod handover;
+pub(crate) mod held_tables;
 pub(crate) mod ids;
 pub mod in_doubt;
 pub mod locks;

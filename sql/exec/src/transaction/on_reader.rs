@@ -72,7 +72,8 @@ fn publishes_blocks(core: &Core) -> bool {
 /// Returns whether a reader core would run the session's transactions that have several statements.
 #[inline]
 pub fn allows_blocks(backend: &Backend) -> bool {
-    publishes_blocks(&backend.core) && (!backend.core.is_reader() || shared_transaction(&backend.connection).is_some())
+    publishes_blocks(&backend.core)
+        && (backend.core.site().owns_shard() || shared_transaction(&backend.connection).is_some())
 }
 
 #[inline]

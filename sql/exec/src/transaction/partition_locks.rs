@@ -26,13 +26,14 @@ use crate::core::activity::SessionActivity;
 use crate::failure::txn_error;
 use crate::layers::BoxFuture;
 use crate::lease::followers_check_partitions;
+use crate::pipeline::Site;
 use crate::plan::prepared::Prepared;
 use crate::transaction::locks::wait_for_lock;
 
 /// Returns whether the session's statements lock the local partitions and referenced tables that they reach.
 #[inline]
 pub(crate) fn locks_on_access(core: &Core, session: &SessionActivity) -> bool {
-    !(session.participant.get() || core.is_coordinator() || core.is_read_only && !core.is_reader())
+    !session.participant.get() && matches!(core.site(), Site::Primary | Site::Reader)
 }
 
 /// Returns whether DDL can rely on those locks, and spare ancestors and referencing tables. A recovered prepared
@@ -142,7 +143,7 @@ fn lock_query_partitions_future<'a>(
         let catalog = backend.catalog();
         if !names_local_tree(&catalog, prepared)
             || !locks_on_access(&backend.core, &backend.activity)
-            || backend.core.is_reader()
+            || !backend.core.site().owns_shard()
             || backend.is_in_past()
         {
             return Ok(false);

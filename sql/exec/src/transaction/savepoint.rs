@@ -82,6 +82,7 @@ pub fn rollback_to_savepoint(backend: &mut Backend, name: &str, client: &mut imp
     active.shared_base.clone_from(&savepoint.shared_base);
     let (pending, locks) = (savepoint.notifications, savepoint.locks);
     backend.remote.on_rollback_to(backend, at, savepoint);
+    backend.transaction.held_tables.forget();
     let result = backend.core.with_shard(|shard| shard.rollback_to(&mut active.txn, id)).map_err(txn_error);
     backend.statement.scratch.roll_back_key_changes(&active.txn);
     active.numbered_views.retain(|(_, view)| active.txn.has_writes_of(view));

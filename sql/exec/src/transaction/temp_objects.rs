@@ -81,16 +81,16 @@ impl Backend {
     /// The version of `catalog`, combined with the session state that binding depends on.
     #[inline]
     pub fn catalog_version(&self) -> u64 {
-        if self.has_private_catalog() { prepare::binding_version(self, &self.catalog()) } else { shared_version(self) }
+        match self.has_private_catalog() || self.connection.temporary.committed.is_some() {
+            true => private_version(self),
+            false => self.database.version() ^ prepare::binding_stamp(self),
+        }
     }
 }
 
-/// The version of the catalog that statements outside a transaction with DDL see.
-pub(crate) fn shared_version(backend: &Backend) -> u64 {
-    match &backend.connection.temporary.committed {
-        None => backend.database.version() ^ prepare::binding_stamp(backend),
-        Some(_) => prepare::binding_version(backend, &backend.catalog()),
-    }
+#[cold]
+fn private_version(backend: &Backend) -> u64 {
+    prepare::binding_version(backend, &backend.catalog())
 }
 
 /// Drops all temporary objects in a separate transaction.

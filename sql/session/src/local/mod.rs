@@ -32,7 +32,8 @@ pub(crate) mod statements;
 use std::sync::Arc;
 
 use cairn_sql_distributed::transaction::handover::DetachedSession;
-use cairn_sql_exec::transaction::handover::BackendImage;
+use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::transaction::handover::{BackendImage, Mobility};
 use cairn_sql_types::SqlError;
 
 pub use self::compat::SessionState;
@@ -40,6 +41,7 @@ pub use self::coordinator::ShardCoordinator;
 pub use self::instances::SessionImage;
 pub use self::moving::{MovingSession, OpenParticipant, PIPE_BYTES};
 pub use self::reader::ReaderCore;
+use crate::state::SessionStateExt;
 
 /// What a session needs to move between cores.
 #[derive(Default)]
@@ -73,4 +75,10 @@ pub(crate) struct Movement {
     is_accepted: bool,
     /// The backend is the catalog leader's delegate of such a session.
     is_delegate: bool,
+}
+
+/// Returns whether a backend is a session's copy on a coordinator or a reader core.
+#[inline]
+pub(crate) fn is_copy(backend: &Backend) -> bool {
+    backend.mobility == Mobility::OnCoordinator || reader::number(&backend.core, backend.session_state.get()).is_some()
 }

@@ -107,6 +107,7 @@ impl NamedSource {
             from_sql: self.from_sql.map(Rc::from),
             image: OnceCell::new(),
             id: self.id.into(),
+            description: OnceCell::new(),
         }))
     }
 }

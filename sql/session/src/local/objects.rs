@@ -64,7 +64,7 @@ pub(crate) struct ObjectImages {
 
 /// Returns whether the session's objects can leave the catalog shard.
 pub(crate) fn can_move(named: &NamedObjects) -> bool {
-    let NamedObjects { statements, portals, cursors, movement: _ } = named;
+    let NamedObjects { statements, portals, cursors, movement: _, spare_params: _ } = named;
     cursors.is_empty()
         && has_room(named)
         && statements.values().all(|statement| statement.prepared.borrow().text.len() <= LONG_BYTES)
@@ -161,7 +161,8 @@ impl ObjectImages {
 }
 
 fn image_of(statement: &NamedStatement) -> Arc<StatementImage> {
-    let NamedStatement { prepared, columns, params, prepared_at, from_sql, image, id: _, _memory: _ } = statement;
+    let NamedStatement { prepared, columns, params, prepared_at, from_sql, image, id: _, description: _, _memory: _ } =
+        statement;
     let copy = || StatementImage {
         statement: prepared.borrow().portable(),
         columns: columns.clone(),
@@ -193,6 +194,7 @@ impl StatementImage {
                 from_sql: self.from_sql.as_deref().map(Rc::from),
                 image: self.clone().into(),
                 id: OnceCell::new(),
+                description: OnceCell::new(),
             })
         })
     }

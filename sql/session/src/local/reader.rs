@@ -11,23 +11,22 @@ use cairn_sql_binder::utility::Utility;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::Client;
 use cairn_sql_exec::core::reader::{CatalogSnapshot, is_for_readers};
-use cairn_sql_exec::execute::point_read::run_point_read;
 use cairn_sql_exec::execute::statements::{Completed, ResultOptions, send_deferred_notices};
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::pipeline::{self, StatementContext};
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::transaction::explicit_locks;
 use cairn_sql_exec::transaction::handover::{BackendImage, Mobility, has_run_statement};
 use cairn_sql_exec::transaction::on_reader;
 use cairn_sql_exec::transaction::state::TransactionState;
-use cairn_sql_types::{Datum, SqlError};
+use cairn_sql_types::SqlError;
 use futures::FutureExt;
 
 use crate::core::Core;
 use crate::local::MovingSession;
 use crate::local::statements::{is_autocommit, utility_of};
 use crate::session::Session;
-use crate::state::{NamedObjects, SessionStateExt};
-use crate::{dispatch, protocol};
+use crate::state::NamedObjects;
 
 /// Runs copies of sessions on the engines of the primary core.
 pub struct ReaderCore {
@@ -94,7 +93,7 @@ pub(super) fn open_copy(core: &Core, original: &BackendImage) -> Result<Session,
 impl Session {
     /// Returns whether this is a copy on a coordinator or a reader core.
     pub fn is_copy(&self) -> bool {
-        self.is_on_coordinator() || number(&self.backend.core, self.backend.session_state.get()).is_some()
+        super::is_copy(&self.backend)
     }
 
     /// Returns whether a copy on a reader core must return before it sends a response or starts a statement.
@@ -122,7 +121,7 @@ impl Session {
 /// Returns the number of the reader core on which a session's copy runs.
 #[inline]
 pub(crate) fn number(core: &cairn_sql_exec::core::Core, objects: &NamedObjects) -> Option<usize> {
-    if core.is_reader() { objects.movement.reader_core } else { None }
+    if core.site().owns_shard() { None } else { objects.movement.reader_core }
 }
 
 /// How a reader core treats a statement.
@@ -171,11 +170,10 @@ pub(crate) fn may_parse(backend: &Backend, prepared: &Prepared) -> bool {
 pub(super) fn run(
     backend: &mut Backend,
     number: usize,
-    prepared: &Rc<Prepared>,
-    params: &[Datum],
-    options: ResultOptions<'_>,
+    statement: &StatementContext<'_>,
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
+    let StatementContext { prepared, options, .. } = *statement;
     let admission = classify(backend, prepared, options);
     if admission == Admission::Refused
         || on_reader::valid_guard(&backend.core).is_none()
@@ -184,15 +182,10 @@ pub(super) fn run(
         return Err(Failure::Move);
     }
     let (mark, was_idle) = (client.mark(), matches!(backend.state, TransactionState::Idle));
-    let may_be_point_read = is_autocommit(&backend.state, options) && options.rows_max.is_none();
-    let point_read = if may_be_point_read { run_point_read(backend, prepared, params, options, client) } else { None };
-    match point_read.map(Ok).or_else(|| run_without_waiting(backend, prepared, params, options, client)) {
+    match pipeline::run(backend, statement, client).now_or_never() {
         Some(Ok(completed)) if admission == Admission::Control => Ok(completed),
         Some(Ok(completed)) if on_reader::complete_read(backend, number) => {
             backend.consecutive_reads = backend.consecutive_reads.saturating_add(1);
-            if matches!(backend.state, TransactionState::Idle) {
-                protocol::close_transaction_portals(backend.session_state.get_mut());
-            }
             Ok(completed)
         }
         Some(Err(Failure::Sql(error))) if error.fields().fatal => {
@@ -206,16 +199,4 @@ pub(super) fn run(
             Err(Failure::Move)
         }
     }
-}
-
-/// Returns `None` if the statement would wait. It is not inlined, so that point reads need no stack for the future.
-#[inline(never)]
-fn run_without_waiting(
-    backend: &mut Backend,
-    prepared: &Rc<Prepared>,
-    params: &[Datum],
-    options: ResultOptions<'_>,
-    client: &mut impl Client,
-) -> Option<Result<Completed, Failure>> {
-    dispatch::run_statement(backend, prepared.clone(), params, options, client).now_or_never()
 }

@@ -15,6 +15,7 @@ use cairn_sql_exec::execute::output;
 use cairn_sql_exec::execute::statements::{Completed, ResultOptions, send_deferred_notices};
 use cairn_sql_exec::failure::{Failure, serialization_failure};
 use cairn_sql_exec::layers::{SessionSlot, Slot};
+use cairn_sql_exec::pipeline::{self, StatementContext};
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate::{self, is_plan_current};
 use cairn_sql_exec::settings::Settings;
@@ -26,8 +27,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::local::moving::has_move_error;
 use crate::local::{Movement, reader};
+use crate::portal;
 use crate::state::{NamedObjects, SessionStateExt};
-use crate::{dispatch, portal};
 
 /// A connection follows its autocommit statements to another core after this many in a row.
 pub(super) const AUTOCOMMITS_BEFORE_MOVE: u32 = 8;
@@ -68,7 +69,7 @@ pub(super) fn utility_of(prepared: &Prepared) -> Option<&Utility> {
 }
 
 /// Returns whether the statement is a transaction of its own.
-pub(super) fn is_autocommit(transaction: &TransactionState, options: ResultOptions<'_>) -> bool {
+pub(crate) fn is_autocommit(transaction: &TransactionState, options: ResultOptions<'_>) -> bool {
     options.alone && matches!(transaction, TransactionState::Idle)
 }
 
@@ -96,14 +97,13 @@ pub(crate) fn may_parse(backend: &mut Backend, prepared: &Prepared) -> bool {
 /// Runs a client's statement, or fails with a move request.
 pub(crate) async fn run(
     backend: &mut Backend,
-    prepared: &Rc<Prepared>,
-    params: &[Datum],
-    options: ResultOptions<'_>,
+    statement: &StatementContext<'_>,
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
     if let Some(number) = reader::number(&backend.core, backend.session_state.get()) {
-        return reader::run(backend, number, prepared, params, options, client);
+        return reader::run(backend, number, statement, client);
     }
+    let StatementContext { prepared, params, options, .. } = *statement;
     admit(backend, prepared, params, options)?;
     let (mark, requests, utility) = (client.mark(), count_requests(backend), utility_of(prepared));
     let is_attempt = !backend.is_failed() && admission(backend, prepared) == Admission::Attempt;
@@ -111,7 +111,7 @@ pub(crate) async fn run(
         begin_attempt(backend)?;
     }
     backend.output_control().was_flushed.set(false);
-    let done = dispatch::run_statement(backend, prepared.clone(), params, options, client).await;
+    let done = pipeline::run(backend, statement, client).await;
     if matches!(done, Err(Failure::Move)) {
         if is_attempt {
             Box::pin(roll_back_attempt(backend)).await?;

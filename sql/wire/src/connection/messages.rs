@@ -105,6 +105,7 @@ pub(super) async fn call(
     session.call_function(call.function, &arguments, &argument_formats, result_format, client).await
 }
 
+#[inline]
 fn parameter_formats(message: &Bind<'_>) -> Result<Formats, SqlError> {
     let parameter_formats = formats(&message.parameter_formats)?;
     match parameter_formats.count() {
@@ -117,7 +118,8 @@ fn parameter_formats(message: &Bind<'_>) -> Result<Formats, SqlError> {
     }
 }
 
-fn bind(session: &mut Session, message: &Bind<'_>) -> Result<(), SqlError> {
+#[inline]
+pub(super) fn bind(session: &mut Session, message: &Bind<'_>) -> Result<(), SqlError> {
     let parameter_formats = parameter_formats(message)?;
     let result_formats = formats(&message.result_formats)?;
     let values = message.parameters.iter();
@@ -131,7 +133,16 @@ fn bind(session: &mut Session, message: &Bind<'_>) -> Result<(), SqlError> {
     )
 }
 
+#[inline]
 fn formats(codes: &Fields<'_, i16>) -> Result<Formats, SqlError> {
+    match (codes.len(), codes.iter().next()) {
+        (0, _) | (1, Some(0)) => Ok(Formats::All(Format::Text)),
+        (1, Some(1)) => Ok(Formats::All(Format::Binary)),
+        _ => format_list(codes),
+    }
+}
+
+fn format_list(codes: &Fields<'_, i16>) -> Result<Formats, SqlError> {
     let format = |code| match code {
         0 => Ok(Format::Text),
         1 => Ok(Format::Binary),
@@ -140,9 +151,5 @@ fn formats(codes: &Fields<'_, i16>) -> Result<Formats, SqlError> {
             Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message))
         }
     };
-    match codes.len() {
-        0 => Ok(Formats::default()),
-        1 => codes.iter().map(format).next().unwrap_or(Ok(Format::Text)).map(Formats::All),
-        _ => codes.iter().map(format).collect::<Result<_, _>>().map(Formats::Each),
-    }
+    codes.iter().map(format).collect::<Result<_, _>>().map(Formats::Each)
 }

@@ -87,9 +87,9 @@ impl Drop for NewSlot {
 }
 
 pub(crate) fn check_leader(core: &Core) -> Result<(), SqlError> {
-    match core.is_read_only {
-        true => Err(core.read_only_error("use logical decoding", SqlState::FEATURE_NOT_SUPPORTED)),
-        false => Ok(()),
+    match core.site().can_write() {
+        true => Ok(()),
+        false => Err(core.read_only_error("use logical decoding", SqlState::FEATURE_NOT_SUPPORTED)),
     }
 }
 
