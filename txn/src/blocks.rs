@@ -10,7 +10,8 @@
 /// Elements per block.
 const BLOCK: usize = 4_096;
 
-/// Bytes per block of an [`Arena`], unless one slice needs more.
+/// The bytes of an [`Arena`]'s first block, and those of its largest, unless one slice needs more.
+const ARENA_FIRST_BLOCK: usize = 16 << 10;
 const ARENA_BLOCK: usize = 1 << 20;
 
 /// Blocks freed per step.
@@ -32,6 +33,7 @@ impl<T> Default for Blocks<T> {
 
 impl<T> Blocks<T> {
     /// Returns the number of elements.
+    #[inline]
     pub fn len(&self) -> usize {
         match self.rest.last() {
             None => self.first.len(),
@@ -40,21 +42,25 @@ impl<T> Blocks<T> {
     }
 
     /// Returns whether the array is empty.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.first.is_empty()
     }
 
     /// Returns the last element.
+    #[inline]
     pub fn last(&self) -> Option<&T> {
         self.rest.last().unwrap_or(&self.first).last()
     }
 
     /// Appends an element.
+    #[inline]
     pub fn push(&mut self, element: T) {
-        if self.first.len() < BLOCK {
-            self.first.push(element);
-            return;
-        }
+        if self.first.len() < BLOCK { self.first.push(element) } else { self.push_to_rest(element) }
+    }
+
+    #[inline(never)]
+    fn push_to_rest(&mut self, element: T) {
         match self.rest.last_mut() {
             Some(last) if last.len() < BLOCK => last.push(element),
             _ => {
@@ -66,6 +72,7 @@ impl<T> Blocks<T> {
     }
 
     /// Removes and returns the last element.
+    #[inline]
     pub fn pop(&mut self) -> Option<T> {
         let Some(last) = self.rest.last_mut() else { return self.first.pop() };
         let element = last.pop();
@@ -76,6 +83,7 @@ impl<T> Blocks<T> {
     }
 
     /// Returns the element at index `number`. Panics if it is out of bounds.
+    #[inline]
     pub fn get(&self, number: usize) -> &T {
         match self.first.get(number) {
             Some(element) => element,
@@ -84,6 +92,7 @@ impl<T> Blocks<T> {
     }
 
     /// Like [`Self::get`], but mutable.
+    #[inline]
     pub fn get_mut(&mut self, number: usize) -> &mut T {
         match number < self.first.len() {
             true => &mut self.first[number],
@@ -125,7 +134,9 @@ impl<T> Blocks<T> {
 
     /// Removes all elements and retains capacity for `keep`.
     pub(crate) fn clear(&mut self, keep: usize) {
-        self.rest = Vec::new();
+        if self.rest.capacity() > 0 {
+            self.rest = Vec::new();
+        }
         self.first.clear();
         self.first.shrink_to(keep);
     }
@@ -157,13 +168,22 @@ pub(crate) struct At {
     byte: u32,
 }
 
+impl At {
+    /// Returns a later position within the same slice.
+    pub(crate) fn after(self, bytes: u32) -> Self {
+        Self { byte: self.byte + bytes, ..self }
+    }
+}
+
 impl Arena {
     /// Appends the concatenation of `head` and `tail`.
+    #[inline]
     pub(crate) fn push(&mut self, head: &[u8], tail: &[u8]) -> At {
         let bytes = head.len() + tail.len();
-        let full = |block: &Vec<u8>| !block.is_empty() && block.len() + bytes > ARENA_BLOCK;
-        if full(self.rest.last().unwrap_or(&self.first)) {
-            self.rest.push(Vec::with_capacity(bytes.max(ARENA_BLOCK)));
+        let last: &Vec<u8> = self.rest.last().unwrap_or(&self.first);
+        // Only the first block grows, because growing copies it.
+        if last.len() + bytes > last.capacity().max(ARENA_FIRST_BLOCK) && !last.is_empty() {
+            self.add_block(bytes);
         }
         let at = self.end();
         let block = self.rest.last_mut().unwrap_or(&mut self.first);
@@ -172,6 +192,13 @@ impl Arena {
         at
     }
 
+    #[cold]
+    fn add_block(&mut self, bytes: usize) {
+        let planned: usize = ARENA_FIRST_BLOCK << (2 * (self.rest.len() + 1)).min(8);
+        self.rest.push(Vec::with_capacity(planned.min(ARENA_BLOCK).max(bytes)));
+    }
+
+    #[inline]
     pub(crate) fn get(&self, at: At, len: u32) -> &[u8] {
         let block = match at.block {
             0 => &self.first,
@@ -180,16 +207,8 @@ impl Arena {
         &block[at.byte as usize..][..len as usize]
     }
 
-    /// Like [`Self::get`], but mutable.
-    pub(crate) fn get_mut(&mut self, at: At, len: u32) -> &mut [u8] {
-        let block = match at.block {
-            0 => &mut self.first,
-            block => &mut self.rest[block as usize - 1],
-        };
-        &mut block[at.byte as usize..][..len as usize]
-    }
-
     /// Returns the position after the last slice.
+    #[inline]
     pub(crate) fn end(&self) -> At {
         let last = self.rest.last().unwrap_or(&self.first);
         At { block: self.rest.len() as u32, byte: last.len() as u32 }
@@ -210,7 +229,9 @@ impl Arena {
 
     /// Removes everything and retains `keep` bytes of capacity.
     pub(crate) fn clear(&mut self, keep: usize) {
-        self.rest = Vec::new();
+        if self.rest.capacity() > 0 {
+            self.rest = Vec::new();
+        }
         self.first.clear();
         self.first.shrink_to(keep);
     }

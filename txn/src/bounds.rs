@@ -1,8 +1,11 @@
-//! Helpers for key ranges.
+//! Helpers for keys and key ranges.
 
+use std::hash::{BuildHasher, Hasher};
 use std::ops::Bound;
 
+use cairn_base::SpaceId;
 use cairn_engine_api::KeyRange;
+use rustc_hash::FxBuildHasher;
 use smallvec::SmallVec;
 
 /// An owned key. Keys of up to 24 bytes (most integer keys) need no allocation.
@@ -19,6 +22,33 @@ pub(crate) fn raw(range: KeyRange<'_>) -> Option<RawRange<'_>> {
         (Bound::Included(start) | Bound::Excluded(start), Bound::Included(end) | Bound::Excluded(end)) => start >= end,
     };
     (!empty).then_some((range.start, range.end))
+}
+
+/// Hashes a key, for the window and the lock table.
+#[inline]
+pub(crate) fn key_hash(space: SpaceId, key: &[u8]) -> u64 {
+    let mut hasher = FxBuildHasher.build_hasher();
+    hasher.write_u32(space.0);
+    hasher.write(key);
+    hasher.finish()
+}
+
+/// Returns the elements in a range of one space, from a slice in (space, key) order.
+#[inline]
+pub(crate) fn slice_in_range<'a, 'k, T>(
+    sorted: &'a [T],
+    space: SpaceId,
+    range: KeyRange<'_>,
+    space_of: impl Fn(&T) -> SpaceId,
+    key_of: impl Fn(&T) -> &'k [u8],
+) -> &'a [T] {
+    let (above, below) =
+        (KeyRange { start: range.start, ..KeyRange::ALL }, KeyRange { end: range.end, ..KeyRange::ALL });
+    let is_before = |own: &T| space_of(own) < space || (space_of(own) == space && !above.contains(key_of(own)));
+    let rest: &[T] = &sorted[sorted.partition_point(is_before)..];
+    let is_within = |own: &T| space_of(own) == space && below.contains(key_of(own));
+    // Most ranges contain no element, which one test shows.
+    if rest.first().is_some_and(is_within) { &rest[..rest.partition_point(is_within)] } else { &[] }
 }
 
 /// A key range that owns its bounds.

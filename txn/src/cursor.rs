@@ -9,9 +9,11 @@ use cairn_engine_api::{Cursor, Direction, EngineError, Entry, KeyRange};
 use crate::column_read_set::ColumnReadSet;
 use crate::engines::Registered;
 use crate::error::TxnError;
-use crate::overlay::{Overlay, OverlayScan, Visible};
+use crate::run::Visible;
 use crate::run::deleted_prefix::ScanRequest;
 use crate::txn::State;
+use crate::window::Window;
+use crate::window::overlay::OverlayScan;
 use crate::writeset::{ScanAsOf, Written};
 
 /// A merge of the three layers over one key range.
@@ -174,7 +176,7 @@ pub struct TxnCursor<'a> {
     pub(crate) merge: Merge<'a>,
     pub(crate) state: &'a State,
     pub(crate) engine: &'a Registered,
-    pub(crate) overlay: &'a Overlay,
+    pub(crate) window: &'a Window,
     pub(crate) space: SpaceId,
     pub(crate) at: Timestamp,
     pub(crate) range: KeyRange<'a>,
@@ -238,7 +240,7 @@ impl<'a> TxnCursor<'a> {
             Err(EngineError::NotResident) => {
                 let scan = ScanRequest { space: self.space, range: self.range, direction: self.direction, at: self.at };
                 let rows = self.pulled.rows + self.pulled.deleted;
-                Err(TxnError::NotResident(self.state.misses.fetch_scan(self.engine, self.overlay, scan, rows)))
+                Err(TxnError::NotResident(self.state.misses.fetch_scan(self.engine, self.window, scan, rows)))
             }
             Err(error) => Err(error.into()),
         }

@@ -85,7 +85,11 @@ impl Engines {
     }
 
     /// Returns the engine of `space`, or `NoSuchSpace` if that engine is not registered.
+    #[inline]
     pub(crate) fn of(&self, space: SpaceId) -> Result<&Registered, EngineError> {
-        self.registered(space.engine()).ok_or(EngineError::NoSuchSpace(space))
+        match self.registered(space.engine()) {
+            Some(registered) => Ok(registered),
+            None => Err(EngineError::NoSuchSpace(space)),
+        }
     }
 }

@@ -71,8 +71,8 @@
 //!   overwritten can still be ordered before the writer; in Cairn it fails with 40001 if it also writes.
 //! - Engines store and garbage-collect the versions. [`Shard::watermark`] determines which they may remove.
 //!
-//! Reading order: `txn`, `readset` and `writeset` (one transaction), `locks`, `window` and `validate` (conflicts),
-//! `record` and `overlay` (committed data), then `shard`, starting with `begin`, `read`, `commit` and `apply`.
+//! Reading order: `txn`, `readset` and `writeset` (one transaction), `locks`, `record`, `run` and `window` (recent
+//! commits), `validate`, then `shard`, starting with `begin`, `read`, `commit` and `apply`.
 
 mod blocks;
 pub mod bounds;
@@ -89,7 +89,6 @@ mod event;
 mod fetch;
 mod locks;
 mod mode;
-mod overlay;
 mod ports;
 mod read_watermark;
 mod reader_transaction;
@@ -104,7 +103,6 @@ mod txn;
 mod validate;
 mod view;
 mod window;
-mod write_filter;
 mod writeset;
 
 // Re-exported so that callers need not depend on the engine API themselves.

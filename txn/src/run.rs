@@ -1,76 +1,109 @@
-//! Sorted runs: large records that are searched in place.
+//! Sorted runs: records with an index of their keys.
 //!
-//! A record's keys are in (space, key) order, so a list of their offsets supports binary search. A transaction with a
-//! million rows enters the overlay and the window in one pass and leaves them in one step, instead of a million
-//! insertions and removals on the core.
+//! A record's keys are in (space, key) order, so a list of their offsets supports binary search. The record is decoded
+//! once, to build that list, and the window and the fast engines then use the list.
 
 pub(crate) mod deleted_prefix;
 
-use std::rc::Rc;
-
-use cairn_base::SpaceId;
+use cairn_base::{EngineCode, LogIndex, SpaceId};
 use cairn_engine_api::{Direction, KeyRange, Op};
+use smallvec::SmallVec;
 
-use crate::overlay::Visible;
+use crate::bounds::slice_in_range;
 use crate::readset::Read;
-use crate::record::{self, Ops, Record};
+use crate::record::{HEADER_BYTES, KeyPlace, Ops, Record, RecordView};
 
-/// A large record with an index of its keys.
+/// A record with an index of its keys. It is immutable, so any thread can read it.
 #[derive(Debug)]
 pub(crate) struct Run {
-    pub(crate) record: Rc<Record>,
+    pub(crate) record: Record,
     contents: Contents,
 }
 
 /// The index of a record, built in one pass on any thread.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Contents {
-    spaces: Vec<RunSpace>,
+    /// In (space, key) order.
+    keys: Vec<KeyPlace>,
+    /// The engines that have to apply the record, each with its number of keys.
+    engines: SmallVec<[(EngineCode, u32); 2]>,
     /// Spaces that the record creates.
     pub(crate) created: Vec<SpaceId>,
     /// Spaces that the record drops.
     pub(crate) dropped: Vec<SpaceId>,
-    keys: usize,
 }
 
-#[derive(Clone, Debug)]
-struct RunSpace {
-    space: SpaceId,
-    /// The offsets of the operations, in key order.
-    places: Vec<u32>,
+/// A visible version: the commit's index, and the row or `None` where it was deleted.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Visible<'a> {
+    pub(crate) index: LogIndex,
+    pub(crate) row: Option<&'a [u8]>,
 }
 
 impl Contents {
     /// Indexes a well-formed record.
     pub(crate) fn of(record: &[u8]) -> Self {
-        let mut contents = Self::default();
-        for (place, op) in record::ops(record) {
-            let space = op.space();
-            match op {
-                Op::CreateSpace { .. } => contents.created.push(space),
-                Op::DropSpace { .. } => contents.dropped.push(space),
-                Op::Put { .. } | Op::Delete { .. } => {
-                    contents.keys += 1;
-                    match contents.spaces.last_mut() {
-                        Some(last) if last.space == space => last.places.push(place),
-                        _ => contents.spaces.push(RunSpace { space, places: vec![place] }),
-                    }
-                }
-            }
+        let ops: usize = RecordView::parse(record).expect("own records are well formed").len();
+        let mut contents = Self { keys: Vec::with_capacity(ops), ..Self::default() };
+        let (mut offset, mut is_sorted): (usize, bool) = (HEADER_BYTES, true);
+        while offset < record.len() {
+            let Some(place) = KeyPlace::decode(record, offset) else {
+                offset = contents.add_space_change(record, offset);
+                continue;
+            };
+            is_sorted &= contents.keys.last().is_none_or(|last| last.space <= place.space);
+            contents.keys.push(place);
+            offset = place.end();
         }
         // The rows of the change log precede all others.
-        contents.spaces.sort_by_key(|written| written.space);
+        if !is_sorted {
+            contents.keys.sort_by_key(|place| place.space);
+        }
+        let mut rest: &[KeyPlace] = &contents.keys;
+        while let Some(engine) = rest.first().map(|first| first.space.engine()) {
+            let count: usize = rest.partition_point(|place| place.space.engine() == engine);
+            match contents.engines.iter_mut().find(|(code, _)| *code == engine) {
+                Some((_, keys)) => *keys = count as u32,
+                None => contents.engines.push((engine, count as u32)),
+            }
+            rest = &rest[count..];
+        }
         contents
+    }
+
+    /// Adds the operation at `offset`, which creates or drops a space. Returns the offset after it.
+    #[cold]
+    fn add_space_change(&mut self, record: &[u8], offset: usize) -> usize {
+        let (op, next) = Ops::op_and_next(record, Some(offset as u32));
+        let space: SpaceId = op.space();
+        if matches!(op, Op::CreateSpace { .. }) { &mut self.created } else { &mut self.dropped }.push(space);
+        if !self.engines().any(|engine| engine == space.engine()) {
+            self.engines.push((space.engine(), 0));
+        }
+        next.map_or(record.len(), |next| next as usize)
     }
 
     /// Iterates over the spaces in which the record writes keys.
     pub(crate) fn written(&self) -> impl Iterator<Item = SpaceId> {
-        self.spaces.iter().map(|written| written.space)
+        let first_after = |space: &SpaceId| self.keys.get(self.keys.partition_point(|place| place.space <= *space));
+        std::iter::successors(self.keys.first(), move |place| first_after(&place.space)).map(|place| place.space)
+    }
+
+    /// Iterates over the engines that have to apply the record.
+    #[inline]
+    pub(crate) fn engines(&self) -> impl Iterator<Item = EngineCode> {
+        self.engines.iter().map(|(engine, _)| *engine)
+    }
+
+    /// Returns whether the record creates or drops a space.
+    #[inline]
+    pub(crate) fn changes_spaces(&self) -> bool {
+        !self.created.is_empty() || !self.dropped.is_empty()
     }
 }
 
 impl Run {
-    pub(crate) fn new(record: Rc<Record>, contents: Contents) -> Self {
+    pub(crate) fn new(record: Record, contents: Contents) -> Self {
         Self { record, contents }
     }
 
@@ -83,18 +116,53 @@ impl Run {
         &self.contents
     }
 
-    pub(crate) fn into_parts(self) -> (Rc<Record>, Contents) {
+    pub(crate) fn into_parts(self) -> (Record, Contents) {
         (self.record, self.contents)
     }
 
     /// Returns the largest key written in a space.
     pub(crate) fn last_key(&self, space: SpaceId) -> Option<&[u8]> {
-        self.places(space).last().map(|place| self.op(*place).0)
+        self.scan(space, KeyRange::ALL, Direction::Backward).next().map(|(key, _)| key)
     }
 
     /// Returns the number of keys written.
     pub(crate) fn len(&self) -> usize {
-        self.contents.keys
+        self.contents.keys.len()
+    }
+
+    /// Returns the number of keys written in the spaces of one engine.
+    pub(crate) fn keys_in(&self, engine: EngineCode) -> usize {
+        self.contents.engines.iter().find(|(code, _)| *code == engine).map_or(0, |(_, keys)| *keys as usize)
+    }
+
+    /// Iterates over the written keys. Their order defines the positions of [`Self::key`] and [`Self::version`].
+    #[inline]
+    pub(crate) fn keys(&self) -> impl Iterator<Item = (SpaceId, &[u8])> {
+        self.contents.keys.iter().map(|place| (place.space, place.key(&self.record.bytes)))
+    }
+
+    #[inline]
+    pub(crate) fn key(&self, position: usize) -> (SpaceId, &[u8]) {
+        let place: &KeyPlace = &self.contents.keys[position];
+        (place.space, place.key(&self.record.bytes))
+    }
+
+    #[inline]
+    pub(crate) fn version(&self, position: usize) -> Visible<'_> {
+        self.visible(&self.contents.keys[position])
+    }
+
+    /// Appends the operations for one engine.
+    pub(crate) fn push_ops<'a>(&'a self, engine: EngineCode, ops: &mut Vec<Op<'a>>) {
+        if self.contents.changes_spaces() {
+            return ops.extend(self.record.ops().map(|(_, op)| op).filter(|op| op.space().engine() == engine));
+        }
+        let (keys, bytes): (&[KeyPlace], &[u8]) = (&self.contents.keys, &self.record.bytes);
+        let first: usize = keys.iter().take_while(|place| place.space.engine() != engine).count();
+        ops.extend(keys[first..][..self.keys_in(engine)].iter().map(|place| match place.row(bytes) {
+            Some(value) => Op::Put { space: place.space, key: place.key(bytes), value },
+            None => Op::Delete { space: place.space, key: place.key(bytes) },
+        }));
     }
 
     /// Returns whether the record writes any key that `read` covers.
@@ -110,38 +178,20 @@ impl Run {
 
     /// Returns the version of `key` that the record writes.
     pub(crate) fn get(&self, space: SpaceId, key: &[u8]) -> Option<Visible<'_>> {
-        let places = self.places(space);
-        let found = places.binary_search_by(|place| self.op(*place).0.cmp(key)).ok()?;
-        Some(self.visible(places[found]).1)
+        let compare = |place: &KeyPlace| place.space.cmp(&space).then_with(|| place.key(&self.record.bytes).cmp(key));
+        self.contents.keys.binary_search_by(compare).ok().map(|position| self.version(position))
     }
 
     /// Iterates over the versions that the record writes in a range.
     pub(crate) fn scan(&self, space: SpaceId, range: KeyRange<'_>, direction: Direction) -> RunScan<'_> {
-        let places = self.places(space);
-        let below = KeyRange { end: range.end, ..KeyRange::ALL };
-        let above = KeyRange { start: range.start, ..KeyRange::ALL };
-        let start = places.partition_point(|place| !above.contains(self.op(*place).0));
-        let end = places.partition_point(|place| below.contains(self.op(*place).0));
-        RunScan { run: self, places: places.get(start..end).unwrap_or_default(), direction }
+        let bytes: &[u8] = &self.record.bytes;
+        let places = slice_in_range(&self.contents.keys, space, range, |place| place.space, |place| place.key(bytes));
+        RunScan { run: self, places, direction }
     }
 
-    fn places(&self, space: SpaceId) -> &[u32] {
-        let spaces = &self.contents.spaces;
-        let found = spaces.binary_search_by_key(&space, |run| run.space);
-        found.map_or(&[], |at| &spaces[at].places)
-    }
-
-    fn op(&self, place: u32) -> (&[u8], Option<&[u8]>) {
-        match Ops::op_at(&self.record.bytes, place) {
-            Op::Put { key, value, .. } => (key, Some(value)),
-            Op::Delete { key, .. } => (key, None),
-            Op::CreateSpace { .. } | Op::DropSpace { .. } => unreachable!("runs list keys only"),
-        }
-    }
-
-    fn visible(&self, place: u32) -> (&[u8], Visible<'_>) {
-        let (key, row) = self.op(place);
-        (key, Visible { index: self.record.index, row })
+    #[inline]
+    fn visible(&self, place: &KeyPlace) -> Visible<'_> {
+        Visible { index: self.record.index, row: place.row(&self.record.bytes) }
     }
 }
 
@@ -149,7 +199,7 @@ impl Run {
 #[derive(Clone, Debug)]
 pub(crate) struct RunScan<'a> {
     run: &'a Run,
-    places: &'a [u32],
+    places: &'a [KeyPlace],
     direction: Direction,
 }
 
@@ -162,7 +212,7 @@ impl<'a> Iterator for RunScan<'a> {
             Direction::Backward => self.places.split_last()?,
         };
         self.places = rest;
-        Some(self.run.visible(*place))
+        Some((place.key(&self.run.record.bytes), self.run.visible(place)))
     }
 
     fn nth(&mut self, skipped: usize) -> Option<Self::Item> {
@@ -179,7 +229,7 @@ impl<'a> Iterator for RunScan<'a> {
 mod tests {
     use std::ops::Bound;
 
-    use cairn_base::{LogIndex, Timestamp};
+    use cairn_base::Timestamp;
 
     use super::*;
     use crate::record::RecordWriter;
@@ -200,7 +250,7 @@ mod tests {
         record.drop(SpaceId(9));
         let bytes = record.finish(Timestamp(7));
         let contents = Contents::of(&bytes);
-        Run::new(Rc::new(Record { bytes, at: Timestamp(7), index: LogIndex(3) }), contents)
+        Run::new(Record { bytes, at: Timestamp(7), index: LogIndex(3) }, contents)
     }
 
     #[test]

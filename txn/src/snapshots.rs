@@ -50,7 +50,11 @@ impl ActiveSet {
     }
 
     pub(crate) fn remove(&mut self, at: Timestamp) {
-        let slot = self.open.binary_search_by_key(&at, |(open, _)| *open).expect("only open snapshots are closed");
+        // Most transactions close the newest snapshot.
+        let slot: usize = match self.open.back() {
+            Some((newest, _)) if *newest == at => self.open.len() - 1,
+            _ => self.open.binary_search_by_key(&at, |(open, _)| *open).expect("only open snapshots are closed"),
+        };
         self.open[slot].1 -= 1;
         self.len -= 1;
         while self.open.front().is_some_and(|(_, count)| *count == 0) {

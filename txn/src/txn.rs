@@ -309,6 +309,7 @@ impl State {
     }
 
     /// Returns the current point for a later rollback.
+    #[inline]
     pub(crate) fn marks(&mut self) -> Marks {
         Marks { reads: self.reads.get_mut().mark(), writes: self.writes.mark(), guards: self.guards.get_mut().len() }
     }
@@ -336,11 +337,13 @@ impl State {
     }
 
     /// Makes the next write request admission again.
+    #[inline]
     pub(crate) fn drop_credit(&mut self) {
         self.admitted.iter_mut().for_each(|admitted| admitted.credit = 0);
     }
 
     /// Returns the timestamp at which the transaction reads `space`.
+    #[inline]
     pub(crate) fn read_timestamp(&self, space: SpaceId) -> Timestamp {
         self.writes.read_timestamp(space, self.view_snapshot())
     }
@@ -371,10 +374,12 @@ impl Txn {
         Self { state: Some(state) }
     }
 
+    #[inline]
     pub(crate) fn state(&self) -> &State {
         self.state.as_ref().expect("a transaction has a state until it ends")
     }
 
+    #[inline]
     pub(crate) fn state_mut(&mut self) -> &mut State {
         self.state.as_mut().expect("a transaction has a state until it ends")
     }
@@ -384,22 +389,26 @@ impl Txn {
     }
 
     /// Returns the transaction's id within its shard.
+    #[inline]
     pub fn id(&self) -> TxnId {
         self.state().locks.txn
     }
 
     /// Returns the isolation level.
+    #[inline]
     pub fn isolation(&self) -> Isolation {
         self.state().isolation
     }
 
     /// Returns the access mode.
+    #[inline]
     pub fn access(&self) -> Access {
         self.state().access
     }
 
     /// Returns the snapshot timestamp, up to which all commits are visible. It is [`Timestamp::ZERO`] before the first
     /// statement.
+    #[inline]
     pub fn snapshot(&self) -> Timestamp {
         self.state().snapshot.at
     }
@@ -423,6 +432,7 @@ impl Txn {
     }
 
     /// Returns whether it has buffered any write.
+    #[inline]
     pub fn has_writes(&self) -> bool {
         !self.state().writes.is_empty() || self.state().writes.changes.len() > 0
     }
@@ -454,6 +464,7 @@ impl Txn {
     }
 
     /// Returns the spaces that were bulk-loaded.
+    #[inline]
     pub fn bulk_loaded_spaces(&self) -> &[SpaceId] {
         self.state().writes.bulk_load().map_or(&[], |bulk_load| &bulk_load.spaces)
     }

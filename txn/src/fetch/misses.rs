@@ -17,9 +17,9 @@ use super::ReadTask;
 use super::rows::{FetchedRanges, FetchedRows};
 use crate::bounds::OwnedRange;
 use crate::engines::Registered;
-use crate::overlay::Overlay;
 use crate::run::deleted_prefix::ScanRequest;
 use crate::txn::Txn;
+use crate::window::Window;
 
 /// The number of misses of a space's scans whose fetches only fill the cache.
 const PLAIN_FETCHES: usize = 2;
@@ -79,7 +79,7 @@ impl Misses {
     pub(crate) fn fetch_scan(
         &self,
         engine: &Registered,
-        overlay: &Overlay,
+        window: &Window,
         scan: ScanRequest<'_>,
         rows: usize,
     ) -> Box<ReadTask> {
@@ -88,7 +88,7 @@ impl Misses {
         history.count(hash_scan(scan), rows);
         // A version in the overlay could reach the engine after the fetch, and the retry would then see it in neither.
         let returns_rows =
-            history.count(hash(space), 0) > PLAIN_FETCHES && overlay.scan(space, range, at, direction).next().is_none();
+            history.count(hash(space), 0) > PLAIN_FETCHES && window.scan(space, range, at, direction).next().is_none();
         let task = ReadTask::range(Arc::clone(&engine.engine), space, OwnedRange::copy(range), direction, at);
         let task = task.with_rows_max(rows + ReadTask::ROWS_AHEAD);
         Box::new(if returns_rows { task.with_output(Arc::clone(&history.fetched)) } else { task })

@@ -1,7 +1,6 @@
-//! The holders of one lock: a vector for a few, and a map for many, such as a table lock with a thousand sessions.
+//! The holders of one lock. A row usually has one, and a table may have a thousand.
 
 use rustc_hash::FxHashMap;
-use smallvec::SmallVec;
 
 use super::mode::TxnId;
 use super::table_mode::TableLockMode;
@@ -9,15 +8,20 @@ use super::table_mode::TableLockMode;
 /// The number of holders above which a map is faster.
 const FEW: usize = 8;
 
-#[derive(Debug, Default)]
-pub(super) struct Holders {
-    few: SmallVec<[(TxnId, TableLockMode); 2]>,
-    many: Option<Box<Many>>,
+type Holder = (TxnId, TableLockMode);
+
+#[derive(Debug)]
+pub(super) enum Holders {
+    One(Option<Holder>),
+    /// The lock has been shared.
+    Shared(Box<Shared>),
 }
 
 #[derive(Debug, Default)]
-struct Many {
-    modes: FxHashMap<TxnId, TableLockMode>,
+pub(super) struct Shared {
+    few: Vec<Holder>,
+    /// The holders that came while `few` was full.
+    others: FxHashMap<TxnId, TableLockMode>,
     /// The number of holders in each mode.
     counts: [u32; TableLockMode::COUNT],
     /// One bit for each mode that has holders.
@@ -25,69 +29,105 @@ struct Many {
 }
 
 impl Holders {
-    pub(super) fn is_empty(&self) -> bool {
-        self.many.as_ref().map_or(self.few.is_empty(), |many| many.modes.is_empty())
+    #[inline]
+    pub(super) fn one(holder: Holder) -> Self {
+        Self::One(Some(holder))
     }
 
+    #[inline]
+    pub(super) fn is_empty(&self) -> bool {
+        match self {
+            Self::One(holder) => holder.is_none(),
+            Self::Shared(shared) => shared.held == 0,
+        }
+    }
+
+    #[inline]
     pub(super) fn mode_of(&self, txn: TxnId) -> Option<TableLockMode> {
-        match &self.many {
-            Some(many) => many.modes.get(&txn).copied(),
-            None => self.few.iter().find(|(holder, _)| *holder == txn).map(|(_, mode)| *mode),
+        let own = |(holder, mode): &Holder| (*holder == txn).then_some(*mode);
+        match self {
+            Self::One(holder) => holder.as_ref().and_then(own),
+            Self::Shared(shared) => shared.few.iter().find_map(own).or_else(|| shared.others.get(&txn).copied()),
+        }
+    }
+
+    /// Adds a transaction that does not hold the lock yet.
+    #[inline]
+    pub(super) fn add(&mut self, txn: TxnId, mode: TableLockMode) {
+        match self {
+            Self::One(holder @ None) => *holder = Some((txn, mode)),
+            Self::One(Some(first)) => *self = Self::Shared(Shared::of_two(*first, (txn, mode))),
+            Self::Shared(shared) => shared.add(txn, mode),
         }
     }
 
     /// Sets the mode that `txn` holds. `None` removes it.
+    #[inline]
     pub(super) fn set(&mut self, txn: TxnId, mode: Option<TableLockMode>) {
-        if let Some(many) = &mut self.many {
-            return many.set(txn, mode);
+        match self {
+            Self::One(holder) => _ = holder.take_if(|(holder, _)| *holder == txn),
+            Self::Shared(shared) => shared.remove(txn),
         }
-        match (self.few.iter().position(|(holder, _)| *holder == txn), mode) {
-            (Some(slot), Some(mode)) => self.few[slot].1 = mode,
-            (Some(slot), None) => _ = self.few.swap_remove(slot),
-            (None, Some(mode)) if self.few.len() < FEW => self.few.push((txn, mode)),
-            (None, Some(mode)) => {
-                let many = self.many.insert(Box::default());
-                self.few.drain(..).chain([(txn, mode)]).for_each(|(txn, mode)| many.set(txn, Some(mode)));
-            }
-            (None, None) => {}
+        if let Some(mode) = mode {
+            self.add(txn, mode);
         }
     }
 
     /// Returns whether another holder conflicts with `wanted`. `own` is the mode that the requester already holds.
+    #[inline]
     pub(super) fn block(&self, wanted: TableLockMode, own: Option<TableLockMode>) -> bool {
-        let count: u32 = match &self.many {
-            Some(many) if many.held & wanted.conflict_mask() == 0 => 0,
-            Some(many) => {
-                let conflicting =
-                    (0..TableLockMode::COUNT).filter(|mode| wanted.conflict_mask() & (1u16 << *mode) != 0);
-                conflicting.map(|mode| many.counts[mode]).sum()
-            }
-            None => self.few.iter().map(|(_, mode)| u32::from(wanted.conflicts(*mode))).sum(),
+        let count: u32 = match self {
+            Self::One(holder) => holder.map_or(0, |(_, mode)| u32::from(wanted.conflicts(mode))),
+            Self::Shared(shared) => shared.count(wanted.conflict_mask()),
         };
-        count > u32::from(own.is_some_and(|own| wanted.conflicts(own)))
+        count > 0 && count > u32::from(own.is_some_and(|own| wanted.conflicts(own)))
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (TxnId, TableLockMode)> {
-        let many = self.many.iter().flat_map(|many| many.modes.iter()).map(|(txn, mode)| (*txn, *mode));
-        self.few.iter().copied().chain(many)
+    pub(super) fn iter(&self) -> impl Iterator<Item = Holder> {
+        let (one, shared): (Option<Holder>, Option<&Shared>) = match self {
+            Self::One(holder) => (*holder, None),
+            Self::Shared(shared) => (None, Some(shared)),
+        };
+        let others = shared.into_iter().flat_map(|shared| &shared.others).map(|(txn, mode)| (*txn, *mode));
+        one.into_iter().chain(shared.into_iter().flat_map(|shared| shared.few.iter().copied())).chain(others)
     }
 }
 
-impl Many {
-    fn set(&mut self, txn: TxnId, mode: Option<TableLockMode>) {
-        let before = match mode {
-            Some(mode) => self.modes.insert(txn, mode),
-            None => self.modes.remove(&txn),
-        };
-        if let Some(before) = before {
-            self.counts[before as usize] -= 1;
-            if self.counts[before as usize] == 0 {
-                self.held &= !(1 << before as u8);
+impl Shared {
+    #[cold]
+    fn of_two(first: Holder, second: Holder) -> Box<Self> {
+        let mut shared: Box<Self> = Box::default();
+        [first, second].into_iter().for_each(|(txn, mode)| shared.add(txn, mode));
+        shared
+    }
+
+    fn add(&mut self, txn: TxnId, mode: TableLockMode) {
+        if self.few.len() < FEW {
+            self.few.push((txn, mode));
+        } else {
+            self.others.insert(txn, mode);
+        }
+        self.counts[mode as usize] += 1;
+        self.held |= 1 << mode as u8;
+    }
+
+    fn remove(&mut self, txn: TxnId) {
+        let position: Option<usize> = self.few.iter().position(|(holder, _)| *holder == txn);
+        let removed = position.map(|position| self.few.swap_remove(position).1).or_else(|| self.others.remove(&txn));
+        if let Some(mode) = removed {
+            self.counts[mode as usize] -= 1;
+            if self.counts[mode as usize] == 0 {
+                self.held &= !(1 << mode as u8);
             }
         }
-        if let Some(mode) = mode {
-            self.counts[mode as usize] += 1;
-            self.held |= 1 << mode as u8;
+    }
+
+    /// Returns the number of holders in the modes of `mask`.
+    #[inline]
+    fn count(&self, mask: u16) -> u32 {
+        if self.held & mask == 0 {
+            return 0;
         }
+        (0..TableLockMode::COUNT).filter(|mode| mask & (1u16 << *mode) != 0).map(|mode| self.counts[mode]).sum()
     }
 }

@@ -1,4 +1,4 @@
-//! A cache of idle lock entries. Transactions take the same table locks repeatedly, so entries are reused instead of
+//! A cache of idle table locks. Transactions take the same ones repeatedly, so entries are reused instead of
 //! being recreated.
 
 /// The size of the cache.

@@ -22,12 +22,14 @@ impl Index {
         self.len
     }
 
+    #[inline]
     pub(super) fn find(&self, hash: u64, is_it: impl FnMut(&u32) -> bool) -> Option<u32> {
         let table = if self.parts.is_empty() { &self.one } else { &self.parts[part(hash)] };
         table.find(hash, is_it).copied()
     }
 
     /// Inserts a slot number that is not present. `rehash` returns the hash of any slot.
+    #[inline]
     pub(super) fn insert(&mut self, hash: u64, number: u32, rehash: impl Fn(&u32) -> u64) {
         if self.parts.is_empty() && self.len == ONE {
             self.divide(&rehash);
@@ -37,6 +39,7 @@ impl Index {
     }
 
     /// Removes a slot number.
+    #[inline]
     pub(super) fn remove(&mut self, hash: u64, number: u32) {
         if let Ok(found) = self.table(hash).find_entry(hash, |other| *other == number) {
             found.remove();
@@ -56,6 +59,7 @@ impl Index {
         if self.parts.is_empty() { &mut self.one } else { &mut self.parts[part(hash)] }
     }
 
+    #[cold]
     fn divide(&mut self, rehash: &impl Fn(&u32) -> u64) {
         self.parts.resize_with(PARTS, HashTable::new);
         for number in std::mem::take(&mut self.one) {

@@ -12,10 +12,10 @@ use super::mode::{LockMode, Ticket, TxnId, Wait};
 use super::queue::{Entry, Waiter};
 use super::table_mode::{RequestMode, TableLockMode};
 use crate::blocks::Blocks;
+use crate::bounds::key_hash;
 use crate::error::WaitEdge;
 use crate::event::Event;
 use crate::shard::{SeenLock, SeenLocks};
-use crate::write_filter::hash;
 
 /// An idle lock table retains memory for at most this many locks.
 const IDLE_SLOTS_MAX: usize = 65_536;
@@ -119,14 +119,17 @@ impl LockManager {
         request: Request<'_, M>,
         events: &mut Vec<Event>,
     ) -> Acquired {
-        self.settle(held);
-        if let Some(ticket) = held.pending {
-            if self.waits_for(held.txn, &request) {
-                return Acquired::Queued(ticket);
-            }
-            self.cancel_pending(held, events);
+        if held.pending.is_some()
+            && let Some(ticket) = self.repeat_or_cancel(held, &request, events)
+        {
+            return Acquired::Queued(ticket);
         }
-        let slot = self.slot(request.space, request.key);
+        let hash: u64 = key_hash(request.space, request.key);
+        let Some(slot) = self.index.find(hash, |slot| self.is_at(*slot, request.space, request.key)) else {
+            let entry = Entry::new(request.space, request.key, hash, (held.txn, request.mode.into()), M::IS_TABLE);
+            held.log.push(Held { slot: self.add(entry), before: None });
+            return Acquired::Now;
+        };
         let entry = self.entry(slot);
         let own = entry.holders.mode_of(held.txn);
         let mode = mode_after(own, request.mode);
@@ -135,7 +138,11 @@ impl LockManager {
             return if fresh { Acquired::Now } else { Acquired::Before };
         }
         if entry.free_for(mode, own, M::IS_TABLE) {
-            entry.holders.set(held.txn, Some(mode));
+            if own.is_some() {
+                entry.holders.set(held.txn, Some(mode))
+            } else {
+                entry.holders.add(held.txn, mode)
+            }
             held.log.push(Held { slot, before: own });
             return Acquired::Now;
         }
@@ -145,7 +152,23 @@ impl LockManager {
         }
     }
 
+    /// Returns the ticket of the pending request if `request` repeats it, and otherwise cancels it.
+    #[inline(never)]
+    fn repeat_or_cancel(
+        &mut self,
+        held: &mut HeldLocks,
+        request: &Request<'_, impl RequestMode>,
+        events: &mut Vec<Event>,
+    ) -> Option<Ticket> {
+        self.settle(held);
+        if !(held.pending.is_some() && self.waits_for(held.txn, request)) {
+            self.cancel_pending(held, events);
+        }
+        held.pending
+    }
+
     /// Records a lock that was granted while the transaction waited. Returns whether there was one.
+    #[inline]
     pub(crate) fn settle(&mut self, held: &mut HeldLocks) -> bool {
         let Some(ticket) = held.pending else { return false };
         let Some(arrived) = self.granted.remove(&ticket) else { return false };
@@ -156,9 +179,12 @@ impl LockManager {
     }
 
     /// Cancels the pending request, after recording a lock that was granted in the meantime.
+    #[inline]
     pub(crate) fn stop_waiting(&mut self, held: &mut HeldLocks, events: &mut Vec<Event>) {
-        self.settle(held);
-        self.cancel_pending(held, events);
+        if held.pending.is_some() {
+            self.settle(held);
+            self.cancel_pending(held, events);
+        }
     }
 
     /// Returns the mode in which the transaction holds a lock on a key.
@@ -173,13 +199,13 @@ impl LockManager {
 
     /// Like [`Self::mode_of`], for a table lock.
     pub(crate) fn table_mode_of(&self, txn: TxnId, space: SpaceId, key: &[u8]) -> Option<TableLockMode> {
-        let slot = self.index.find(hash(space, key), |slot| self.is_at(*slot, space, key))?;
+        let slot = self.index.find(key_hash(space, key), |slot| self.is_at(*slot, space, key))?;
         self.entries.get(slot as usize).as_ref()?.holders.mode_of(txn)
     }
 
     /// Returns whether `txn`, or a new transaction if it is `None`, would have to wait for this lock.
     pub(crate) fn would_wait<M: RequestMode>(&self, txn: Option<TxnId>, space: SpaceId, key: &[u8], mode: M) -> bool {
-        let slot = self.index.find(hash(space, key), |slot| self.is_at(*slot, space, key));
+        let slot = self.index.find(key_hash(space, key), |slot| self.is_at(*slot, space, key));
         let Some(entry) = slot.and_then(|slot| self.entries.get(slot as usize).as_ref()) else { return false };
         let own = txn.and_then(|txn| entry.holders.mode_of(txn));
         let mode = mode_after(own, mode);
@@ -189,7 +215,7 @@ impl LockManager {
     /// Returns all holders and waiters that a new row lock request would wait for. An upgrade passes the waiters.
     #[cfg(feature = "policies")]
     pub(crate) fn conflicting(&self, txn: TxnId, space: SpaceId, key: &[u8], mode: LockMode) -> Vec<TxnId> {
-        let slot = self.index.find(hash(space, key), |slot| self.is_at(*slot, space, key));
+        let slot = self.index.find(key_hash(space, key), |slot| self.is_at(*slot, space, key));
         let Some(entry) = slot.and_then(|slot| self.entries.get(slot as usize).as_ref()) else { return Vec::new() };
         let is_upgrade = entry.holders.mode_of(txn).is_some();
         let ahead = entry.waiters().filter(|waiter| waiter.upgrade || !is_upgrade);
@@ -199,8 +225,19 @@ impl LockManager {
 
     /// Returns the flag with which the holder of a lock records that it has deleted the key.
     pub(crate) fn deletion_flag(&self, space: SpaceId, key: &[u8]) -> Option<&std::cell::Cell<bool>> {
-        let slot = self.index.find(hash(space, key), |slot| self.is_at(*slot, space, key))?;
+        let slot = self.index.find(key_hash(space, key), |slot| self.is_at(*slot, space, key))?;
         self.entries.get(slot as usize).as_ref().map(|entry| &entry.is_deleted)
+    }
+
+    /// Records that the holder of a lock has deleted its key.
+    #[inline]
+    pub(crate) fn mark_deleted(&self, held: &HeldLocks, space: SpaceId, key: &[u8]) {
+        // A row is usually deleted right after it is locked.
+        let last = held.log.last().and_then(|last| self.entries.get(last.slot as usize).as_ref());
+        let last = last.filter(|entry| entry.space == space && *entry.key == *key).map(|entry| &entry.is_deleted);
+        if let Some(is_deleted) = last.or_else(|| self.deletion_flag(space, key)) {
+            is_deleted.set(true);
+        }
     }
 
     /// Cancels a wait. Returns `false` if it was already granted, timed out or cancelled.
@@ -231,14 +268,19 @@ impl LockManager {
     pub(crate) fn release_to(&mut self, held: &mut HeldLocks, mark: usize, events: &mut Vec<Event>) {
         self.stop_waiting(held, events);
         held.arrived = None;
-        while held.log.len() > mark {
+        for _ in mark..held.log.len() {
             let Held { slot, before } = held.log.pop().expect("longer than the mark");
             let entry = self.entry(slot);
             entry.holders.set(held.txn, before);
             entry.is_deleted.set(false);
-            if entry.has_waiters() || !entry.is_kept {
+            if entry.has_waiters() {
                 self.grant(slot, events);
+            } else if !entry.is_kept && entry.holders.is_empty() {
+                self.retire(slot);
             }
+        }
+        if self.entries.len() > IDLE_SLOTS_MAX {
+            self.shrink();
         }
     }
 
@@ -286,6 +328,7 @@ impl LockManager {
         entries.filter(|entry| entry.is_idle()).count()
     }
 
+    #[inline(never)]
     fn enqueue<M: RequestMode>(
         &mut self,
         held: &mut HeldLocks,
@@ -399,7 +442,7 @@ impl LockManager {
         }
     }
 
-    /// Grants all grantable requests on one key. An unused entry moves to the idle cache.
+    /// Grants all grantable requests on one key.
     fn grant(&mut self, slot: u32, events: &mut Vec<Event>) {
         if fault!(LostWakeUp) {
             return;
@@ -417,9 +460,19 @@ impl LockManager {
             events.push(Event::Granted(ticket));
         }
         let entry = self.entry(slot);
-        if !entry.is_idle() || std::mem::replace(&mut entry.is_kept, true) {
-            return;
+        if entry.is_idle() && !entry.is_kept {
+            self.retire(slot);
         }
+    }
+
+    /// Removes the unused entry of a row, or moves that of a table to the idle cache.
+    #[inline]
+    fn retire(&mut self, slot: u32) {
+        let entry = self.entry(slot);
+        if !entry.is_table {
+            return self.forget(slot);
+        }
+        entry.is_kept = true;
         if let Some(leaving) = self.idle.add(slot) {
             let entry = self.entry(leaving);
             entry.is_kept = false;
@@ -429,12 +482,9 @@ impl LockManager {
         }
     }
 
-    fn slot(&mut self, space: SpaceId, key: &[u8]) -> u32 {
-        let hash = hash(space, key);
-        if let Some(slot) = self.index.find(hash, |slot| self.is_at(*slot, space, key)) {
-            return slot;
-        }
-        let entry = Some(Entry::new(space, key, hash));
+    #[inline]
+    fn add(&mut self, entry: Entry) -> u32 {
+        let (hash, entry) = (entry.hash, Some(entry));
         let slot = match self.free.pop() {
             Some(slot) => {
                 *self.entries.get_mut(slot as usize) = entry;
@@ -455,19 +505,23 @@ impl LockManager {
         self.index.remove(hash, slot);
         *self.entries.get_mut(slot as usize) = None;
         self.free.push(slot);
-        let only_idle =
-            |table: &Self| table.index.len() <= table.idle.slots().len() && table.index.len() == table.idle_entries();
-        if self.entries.len() > IDLE_SLOTS_MAX && only_idle(self) {
-            // A transaction with many locks has ended.
+    }
+
+    /// Discards a large table once it has only idle entries.
+    #[cold]
+    fn shrink(&mut self) {
+        if self.index.len() <= self.idle.slots().len() && self.index.len() == self.idle_entries() {
             (self.index, self.idle) = Default::default();
             self.remains = (std::mem::take(&mut self.entries), std::mem::take(&mut self.free));
         }
     }
 
+    #[inline]
     fn is_at(&self, slot: u32, space: SpaceId, key: &[u8]) -> bool {
         self.entries.get(slot as usize).as_ref().is_some_and(|entry| entry.space == space && *entry.key == *key)
     }
 
+    #[inline]
     fn entry(&mut self, slot: u32) -> &mut Entry {
         self.entries.get_mut(slot as usize).as_mut().expect("slots in use have an entry")
     }

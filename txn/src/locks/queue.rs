@@ -17,6 +17,7 @@ pub(super) struct Entry {
     pub(super) key: KeyBuf,
     pub(super) hash: u64,
     pub(super) holders: Holders,
+    pub(super) is_table: bool,
     /// Whether it is in the [idle cache](super::idle::Idle). It may be in use again.
     pub(super) is_kept: bool,
     /// Whether the holder has deleted the key.
@@ -36,13 +37,16 @@ pub(super) struct Waiter {
 }
 
 impl Entry {
-    pub(super) fn new(space: SpaceId, key: &[u8], hash: u64) -> Self {
+    /// Creates the entry for its first holder.
+    #[inline]
+    pub(super) fn new(space: SpaceId, key: &[u8], hash: u64, holder: (TxnId, TableLockMode), is_table: bool) -> Self {
         let key = KeyBuf::from_slice(key);
         Self {
             space,
             key,
             hash,
-            holders: Holders::default(),
+            holders: Holders::one(holder),
+            is_table,
             is_kept: false,
             is_deleted: Cell::new(false),
             queue: VecDeque::new(),
@@ -54,6 +58,7 @@ impl Entry {
     }
 
     /// Returns whether `mode` can be granted immediately to a transaction that holds `own`.
+    #[inline]
     pub(super) fn free_for(&self, mode: TableLockMode, own: Option<TableLockMode>, is_table: bool) -> bool {
         if fault!(TwoHolders) {
             return true;

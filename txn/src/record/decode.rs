@@ -71,6 +71,61 @@ impl<'a> RecordView<'a> {
     }
 }
 
+/// The place of a written key and its row in a record.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct KeyPlace {
+    pub(crate) space: SpaceId,
+    start: u32,
+    key_len: u32,
+    /// The row follows the key.
+    row_len: u32,
+}
+
+impl KeyPlace {
+    /// The row length of a deletion.
+    const DELETED: u32 = u32::MAX;
+
+    /// Decodes the operation at `offset` of a well-formed record, unless it creates or drops a space.
+    #[inline]
+    pub(crate) fn decode(record: &[u8], offset: usize) -> Option<Self> {
+        let [tag, space @ ..] = *record[offset..].first_chunk::<5>().expect("own records are well formed");
+        if tag != TAG_PUT && tag != TAG_DELETE {
+            return None;
+        }
+        let mut start: usize = offset + 5;
+        let mut length = || {
+            let (value, taken) = varint::read(&record[start..]).expect("own records are well formed");
+            start += taken;
+            value
+        };
+        let key_len: u32 = length();
+        let row_len: u32 = if tag == TAG_PUT { length() } else { Self::DELETED };
+        Some(Self { space: SpaceId(u32::from_le_bytes(space)), start: start as u32, key_len, row_len })
+    }
+
+    #[inline]
+    pub(crate) fn key<'a>(&self, record: &'a [u8]) -> &'a [u8] {
+        &record[self.start as usize..self.key_end()]
+    }
+
+    /// Returns the row, or `None` for a deletion.
+    #[inline]
+    pub(crate) fn row<'a>(&self, record: &'a [u8]) -> Option<&'a [u8]> {
+        (self.row_len != Self::DELETED).then(|| &record[self.key_end()..self.end()])
+    }
+
+    /// Returns the offset of the next operation.
+    #[inline]
+    pub(crate) fn end(&self) -> usize {
+        self.key_end() + if self.row_len == Self::DELETED { 0 } else { self.row_len as usize }
+    }
+
+    #[inline]
+    fn key_end(&self) -> usize {
+        self.start as usize + self.key_len as usize
+    }
+}
+
 /// Iterator over a record's operations.
 #[derive(Clone, Debug)]
 pub struct Ops<'a> {

@@ -66,14 +66,26 @@ impl RecordWriter {
     }
 
     pub(crate) fn put(&mut self, space: SpaceId, key: &[u8], value: &[u8]) {
-        let mut out = self.cursor();
-        out.prefix(TAG_PUT, space);
-        out.varint(key.len());
-        out.varint(value.len());
-        out.bytes(key);
-        out.bytes(value);
-        let end = out.at;
-        self.advance(end);
+        self.rows([(space, key, Some(value))]);
+    }
+
+    /// Writes keys with their new rows, or `None` for a deletion.
+    pub(crate) fn rows<'a>(&mut self, rows: impl IntoIterator<Item = (SpaceId, &'a [u8], Option<&'a [u8]>)>) {
+        let (mut out, mut count): (Out<'_>, u32) = (self.cursor(), 0);
+        rows.into_iter().for_each(|(space, key, row)| {
+            out.prefix(if row.is_some() { TAG_PUT } else { TAG_DELETE }, space);
+            out.varint(key.len());
+            if let Some(row) = row {
+                out.varint(row.len());
+            }
+            out.bytes(key);
+            if let Some(row) = row {
+                out.bytes(row);
+            }
+            count += 1;
+        });
+        self.at = out.at;
+        self.ops += count;
     }
 
     /// Like [`Self::put`], for a value that consists of `header` and `body`.
@@ -90,12 +102,7 @@ impl RecordWriter {
     }
 
     pub(crate) fn delete(&mut self, space: SpaceId, key: &[u8]) {
-        let mut out = self.cursor();
-        out.prefix(TAG_DELETE, space);
-        out.varint(key.len());
-        out.bytes(key);
-        let end = out.at;
-        self.advance(end);
+        self.rows([(space, key, None)]);
     }
 
     /// Declares that the next operations write rows of the change log, whose keys receive the commit timestamp.
@@ -178,15 +185,18 @@ struct Out<'a> {
 }
 
 impl Out<'_> {
+    #[inline]
     fn prefix(&mut self, tag: u8, space: SpaceId) {
-        self.bytes(&[tag]);
-        self.bytes(&space.0.to_le_bytes());
+        let [a, b, c, d] = space.0.to_le_bytes();
+        self.bytes(&[tag, a, b, c, d]);
     }
 
+    #[inline]
     fn varint(&mut self, value: usize) {
         self.at += varint::write(&mut self.bytes[self.at..], value as u32);
     }
 
+    #[inline]
     fn bytes(&mut self, bytes: &[u8]) {
         self.bytes[self.at..self.at + bytes.len()].copy_from_slice(bytes);
         self.at += bytes.len();

@@ -31,6 +31,7 @@ mod reference;
 mod tests;
 mod varint;
 
+pub(crate) use decode::KeyPlace;
 pub use decode::{Ops, RecordError, RecordView};
 use encode::stamp_bytes;
 pub(crate) use encode::{RecordWriter, stamp, stamp_late, stamped_keys_offset};
@@ -125,7 +126,7 @@ pub enum ApplyError {
     Engine(#[from] EngineError),
 }
 
-/// One committed record: shared by the overlay's versions and by applier threads.
+/// One committed record. Applier threads and the change feed share its bytes.
 #[derive(Debug)]
 pub(crate) struct Record {
     pub(crate) bytes: Arc<[u8]>,
@@ -134,11 +135,6 @@ pub(crate) struct Record {
 }
 
 impl Record {
-    /// Returns a view of this record, which is known to be well formed.
-    pub(crate) fn view(&self) -> RecordView<'_> {
-        RecordView::parse(&self.bytes).expect("own records are well formed")
-    }
-
     /// Iterates over the operations with their offsets.
     pub(crate) fn ops(&self) -> impl Iterator<Item = (u32, Op<'_>)> {
         ops(&self.bytes)

@@ -11,8 +11,8 @@ use cairn_base::{SpaceId, Timestamp};
 use cairn_engine_api::{Cursor, Direction, KeyRange};
 
 use crate::bounds::OwnedRange;
-use crate::overlay::{OverlayScan, Visible};
-use crate::record::Record;
+use crate::run::{Run, Visible};
+use crate::window::overlay::OverlayScan;
 
 /// The maximum number of prefixes in the cache.
 const PREFIXES_MAX: usize = 8;
@@ -55,26 +55,26 @@ impl DeletedPrefixes {
     pub(crate) fn skip<'a>(
         &self,
         scan: ScanRequest<'a>,
-        oldest: &Record,
+        oldest: &'a Run,
         overlay: &mut OverlayScan<'a>,
         open: impl FnOnce() -> Option<Box<dyn Cursor + 'a>>,
     ) -> Option<KeyRange<'a>> {
-        let OverlayScan::Merged { runs, .. } = overlay else { return None };
-        let run = runs.first_mut()?;
-        run.peek().filter(|(_, first)| first.index == oldest.index && first.row.is_none())?;
+        let mut run = oldest.scan(scan.space, scan.range, scan.direction);
+        run.clone().next().filter(|(_, first)| first.row.is_none())?;
         let mut cache = self.0.borrow_mut();
-        cache.retain(|prefix| prefix.record_at == oldest.at);
+        cache.retain(|prefix| prefix.record_at == oldest.record.at);
         let keys = if let Some(prefix) = cache.iter().find(|prefix| prefix.serves(scan)) {
             prefix.keys
         } else {
             let ScanRequest { space, range, direction, at: measured_at } = scan;
             let keys = measure(run.clone(), &mut *open()?, direction)?;
             let (position, range) = (cache.partition_point(|prefix| prefix.keys > keys), OwnedRange::copy(range));
-            cache.insert(position, Prefix { record_at: oldest.at, space, range, direction, measured_at, keys });
+            cache.insert(position, Prefix { record_at: oldest.record.at, space, range, direction, measured_at, keys });
             cache.truncate(PREFIXES_MAX);
             keys
         };
         let (last, _) = run.nth(keys.checked_sub(1)?).expect("the prefix was measured in this range of this record");
+        overlay.replace_run(oldest.record.index, run);
         Some(match scan.direction {
             Direction::Forward => KeyRange { start: Bound::Excluded(last), ..scan.range },
             Direction::Backward => KeyRange { end: Bound::Excluded(last), ..scan.range },
@@ -105,15 +105,14 @@ fn measure<'a>(
 #[cfg(test)]
 mod tests {
     use std::cell::Cell;
-    use std::rc::Rc;
 
     use cairn_base::LogIndex;
     use cairn_engine_api::{EngineError, Entry};
 
     use super::*;
-    use crate::overlay::Overlay;
-    use crate::record::RecordWriter;
-    use crate::run::{Contents, Run};
+    use crate::record::{Record, RecordWriter};
+    use crate::run::Contents;
+    use crate::window::Window;
 
     /// An engine's cursor over one-byte keys.
     struct Keys(std::slice::Chunks<'static, u8>);
@@ -131,12 +130,13 @@ mod tests {
         b"abcef".chunks(1).for_each(|key| record.delete(space, key));
         let bytes = record.finish(Timestamp(7));
         let contents = Contents::of(&bytes);
-        let run = Run::new(Rc::new(Record { bytes, at: Timestamp(7), index: LogIndex(3) }), contents);
-        let (prefixes, empty, opened) = (DeletedPrefixes::default(), Overlay::default(), Cell::new(0));
+        let run = Run::new(Record { bytes, at: Timestamp(7), index: LogIndex(3) }, contents);
+        let (prefixes, empty, opened) = (DeletedPrefixes::default(), Window::new(Timestamp::ZERO, 1, 1), Cell::new(0));
         let skip = |at: u64, direction: Direction, keys: &'static [u8]| {
-            let (at, runs) = (Timestamp(at), std::iter::once(run.scan(space, range, direction)));
-            let mut overlay = empty.scan(space, range, at, direction).with_runs(runs);
-            let rest = prefixes.skip(ScanRequest { space, range, direction, at }, &run.record, &mut overlay, || {
+            let at = Timestamp(at);
+            let mut overlay = empty.scan(space, range, at, direction);
+            overlay.add_run(run.scan(space, range, direction));
+            let rest = prefixes.skip(ScanRequest { space, range, direction, at }, &run, &mut overlay, || {
                 opened.set(opened.get() + 1);
                 Some(Box::new(Keys(keys.chunks(1))) as Box<dyn Cursor>)
             });

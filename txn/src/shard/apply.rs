@@ -1,14 +1,11 @@
 //! Applying durable records to the engines, in log order.
 
-use std::rc::Rc;
-
 use cairn_base::{EngineCode, LogIndex, fault};
-use cairn_engine_api::{Persisted, Stamp};
+use cairn_engine_api::Persisted;
 
 use super::Shard;
-use super::store::Progress;
+use super::store::Synced;
 use crate::event::Event;
-use crate::record::Record;
 use crate::snapshots::Snapshot;
 
 impl Shard {
@@ -19,7 +16,7 @@ impl Shard {
         if self.poisoned.is_some() || upto <= self.acknowledged.index {
             return;
         }
-        let behind = self.unstable.partition_point(|record| record.index <= upto);
+        let behind = self.unstable.partition_point(|commit| commit.index <= upto);
         let at = behind.checked_sub(1).map_or(self.acknowledged.at, |last| self.unstable[last].at);
         self.acknowledged = Snapshot { at, index: upto };
         self.publish_watermark();
@@ -33,15 +30,16 @@ impl Shard {
         if self.poisoned.is_some() || upto <= self.durable.index {
             return;
         }
-        let watermark = self.watermark();
+        let synced = Synced { after: self.durable.index, upto, watermark: self.watermark() };
         let mut at = self.durable.at;
-        while let Some(record) = self.next_durable(upto) {
-            at = record.at;
-            let stamp = Stamp { at, index: record.index, watermark };
-            if let Err(error) = self.store.deliver(&record, stamp, self.config.apply_ops_max, &mut *self.applier) {
-                return self.poison(format!("apply record {}: {error}", record.index.0));
-            }
+        while let Some(commit) = self.unstable.pop_front_if(|commit| commit.index <= upto) {
+            at = commit.at;
         }
+        // Reader cores see only the engines, so the records are applied before their watermark moves.
+        if let Err(reason) = self.store.deliver(synced, self.config.apply_ops_max, &mut *self.applier) {
+            return self.poison(reason);
+        }
+        self.store.window.retain_for(&self.tracked, &self.shared_clock);
         if self.apply_wanted.get() != LogIndex::ZERO {
             self.applier.flush();
         }
@@ -60,10 +58,8 @@ impl Shard {
             return;
         }
         let Some(progress) = self.store.progress.get_mut(usize::from(engine.0)) else { return };
-        while let Some(record) = progress.unapplied.pop_front_if(|record| record.index <= index) {
-            progress.applied = Persisted { index: record.index, at: record.at };
-            self.store.overlay.applied(&record, engine);
-        }
+        progress.applied = self.store.window.applied(engine, index).unwrap_or(progress.applied);
+        self.store.window.retain_for(&self.tracked, &self.shared_clock);
         if progress.away <= index {
             progress.away = LogIndex::ZERO;
             self.publish_watermark();
@@ -80,8 +76,8 @@ impl Shard {
     /// Returns whether everything up to `index` is durable and applied by all engines. If not, the applier starts on
     /// the records that it has deferred.
     pub fn is_applied(&self, index: LogIndex) -> bool {
-        let has_applied = |progress: &Progress| progress.unapplied.front().is_none_or(|oldest| oldest.index > index);
-        let is_applied = self.store.progress.iter().all(has_applied);
+        let mut oldest = self.store.window.backlogs().filter_map(|runs| runs.front());
+        let is_applied = oldest.all(|oldest| oldest.record.index > index);
         if !is_applied {
             self.applier.flush();
         }
@@ -102,22 +98,12 @@ impl Shard {
     /// [`Engine::checkpoint`](cairn_engine_api::Engine::checkpoint).
     pub fn checkpoint_point(&self, engine: EngineCode) -> Persisted {
         let durable = self.durable_point();
+        let lags =
+            self.store.window.unapplied(engine).front().is_some_and(|oldest| oldest.record.index <= durable.index);
         match self.store.progress(engine) {
-            Some(Progress { unapplied, applied, .. }) => match unapplied.front() {
-                Some(oldest) if oldest.index <= durable.index && !fault!(CheckpointClaimsTooMuch) => *applied,
-                _ => durable,
-            },
-            None => durable,
+            Some(progress) if lags && !fault!(CheckpointClaimsTooMuch) => progress.applied,
+            _ => durable,
         }
-    }
-
-    /// Removes and returns the next durable record, in log order.
-    fn next_durable(&mut self, upto: LogIndex) -> Option<Rc<Record>> {
-        let is_durable = |record: &mut Rc<Record>| record.index <= upto;
-        if fault!(ApplyOutOfOrder) {
-            return self.unstable.pop_back_if(is_durable);
-        }
-        self.unstable.pop_front_if(is_durable)
     }
 
     fn report_applied(&mut self) {

@@ -111,6 +111,7 @@ impl Shard {
 
     /// Sets the point to which [`Self::resume_statement`] returns. Statements that process many rows use it to avoid
     /// repeating work.
+    #[inline]
     pub fn keep_progress(&mut self, txn: &mut Txn) {
         let state = txn.state_mut();
         self.locks.settle(&mut state.locks);

@@ -12,13 +12,12 @@
 //! them. The marker is written with the first batch and deleted by the commit, and startup drops the spaces of any
 //! marker that it finds.
 
-use std::rc::Rc;
 use std::sync::Arc;
 
 use cairn_base::{LogIndex, SpaceId, Timestamp};
 
 use super::Shard;
-use super::commit::{encode, encode_rows, encoded_len, rows_len};
+use super::commit::{encode, encoded_len, rows_len};
 use super::large::Encoded;
 use crate::change_log::{ChangeCapture, Spill};
 use crate::error::TxnError;
@@ -66,7 +65,7 @@ impl BulkLoadDraft {
         }
         let mut record = RecordWriter::new(ops_bytes);
         created().for_each(|(space, options)| record.create(space, options));
-        encode_rows(&mut record, rows());
+        record.rows(rows());
         (Encoded::new(ops_bytes, record.finish_unstamped()), batch)
     }
 }
@@ -153,12 +152,9 @@ impl Shard {
 
     /// Publishes a record that only its own transaction can read.
     fn publish_unseen(&mut self, bytes: Arc<[u8]>, contents: Contents, at: Timestamp, index: LogIndex) {
-        let record = Rc::new(Record { bytes, at, index });
-        let engines = self.enqueue_run(&record, &contents);
-        self.shared_clock.observe(at);
-        self.store.window.pass(at);
-        self.store.overlay.add_run(Rc::new(Run::new(Rc::clone(&record), contents)), engines);
-        self.append(record);
+        let run = Arc::new(Run::new(Record { bytes, at, index }, contents));
+        self.append(&run);
+        self.store.window.add_bulk_load(run);
     }
 
     /// Drops the bulk-loaded spaces of a failed transaction. If the log rejects the record, the next startup drops

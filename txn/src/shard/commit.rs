@@ -1,22 +1,22 @@
 //! The commit path: validate, assign a timestamp, submit to the log, publish, release locks. [`super::prepare`] does
 //! the same in two phases.
+//!
+//! Nothing else runs on the shard between these steps. That makes the order of timestamps, the order of the log and
+//! the serial order one and the same.
 
-use std::rc::Rc;
 use std::sync::Arc;
 
-use cairn_base::{EngineCode, LogIndex, SpaceId, Timestamp, fault};
-use cairn_engine_api::Op;
-use smallvec::SmallVec;
+use cairn_base::{LogIndex, SpaceId, Timestamp, fault};
 
 use super::large::Encoded;
 use super::{Shard, bulk_load};
 use crate::error::TxnError;
 use crate::ports::CommitLogError;
-use crate::record::{Record, RecordWriter, stamped_keys_offset};
+use crate::record::{Record, RecordWriter};
 use crate::run::{Contents, Run};
 use crate::snapshots::Snapshot;
 use crate::subscription::ChangeSubscription;
-use crate::txn::{State, Txn};
+use crate::txn::{Registered, State, Txn};
 use crate::writeset::{SpaceChange, WriteSet};
 
 /// The result of a successful commit.
@@ -47,6 +47,8 @@ impl Shard {
         if let Err(error) = &result {
             self.stats.count_failure(error);
         }
+        // The locks go last. A writer that got one before the publication would find no newer version in the window,
+        // and would overwrite this commit unseen. They need not wait for the sync, since that writer logs later.
         self.finish(state);
         result
     }
@@ -58,6 +60,8 @@ impl Shard {
         }
         let ops_bytes = encoded.as_ref().map_or_else(|| encoded_len(&state.writes), Encoded::ops_bytes);
         if ops_bytes == 0 {
+            // Without writes it is serialized at its snapshot. Its client must not learn of a commit that a crash could
+            // still remove, so it waits for the newest one that it has read.
             if state.passed_undecided {
                 self.check_nothing_missed(state)?;
             }
@@ -66,6 +70,7 @@ impl Shard {
             let wait = (newest > self.acknowledged.index && !fault!(AnswerUnstableReads)).then_some(newest);
             return Ok(Commit { at: state.snapshot.at, wait, wrote: false });
         }
+        // Every check that can refuse the commit precedes the submission, because the log cannot take a record back.
         if ops_bytes > self.config.batch_bytes_max {
             return Err(TxnError::TooLarge { limit: self.config.batch_bytes_max as u64 });
         }
@@ -74,7 +79,11 @@ impl Shard {
         if self.has_obstacles {
             self.check_obstacles(state, &mut encoded)?;
         }
+        // Validation needs the snapshot open, or the window may have discarded the commits after it.
+        debug_assert!(!state.tracking || state.registered != Registered::No, "a validated snapshot is open");
+        let validated: Snapshot = self.last;
         self.validation().validate(state).map_err(|conflict| self.stats.refuse(conflict))?;
+        // The timestamp is chosen now, above every snapshot so far. An earlier one would change what they have read.
         let at = self.next_timestamp();
         let (bytes, contents, index) = match encoded {
             None => {
@@ -93,9 +102,13 @@ impl Shard {
                 (bytes, Some(contents), index)
             }
         };
+        assert_eq!(self.last, validated, "a commit between validation and publication would escape validation");
+        // Otherwise `finish` would drop the bulk-loaded spaces, as it does after an abort.
         state.writes.set_bulk_load(None);
         // The commit can no longer fail, so the window need not reach back to its snapshot.
         self.close_snapshot(state);
+        // Publishing before the submission would show versions that the log may refuse. Publishing after the return
+        // would let the next commit validate without this one.
         self.publish(bytes, contents, at, index);
         self.stats.commits += 1;
         Ok(Commit { at, wait: Some(index), wrote: true })
@@ -149,84 +162,46 @@ impl Shard {
         self.publisher.subscribe(spaces)
     }
 
-    /// Makes a submitted record visible by adding it to the overlay, the window and the engines' queues. `contents` is
-    /// its index, if that has been built already.
+    /// Makes a submitted record visible to reads and validation, and queues it for its engines. `contents` is its index,
+    /// if that has been built already.
     pub(super) fn publish(&mut self, bytes: Arc<[u8]>, contents: Option<Contents>, at: Timestamp, index: LogIndex) {
+        // A view that includes this commit relies on finding it in the change feed.
         self.publisher.notify(at, &bytes);
-        let record = Rc::new(Record { bytes, at, index });
-        self.shared_clock.observe(at);
-        let observed = self.tracked.oldest().is_some() || self.shared_clock.oldest_pin() < at;
-        if record.view().len() >= self.config.run_ops_min {
-            let contents = contents.unwrap_or_else(|| Contents::of(&record.bytes));
-            let engines = self.enqueue_run(&record, &contents);
-            let run = Rc::new(Run::new(Rc::clone(&record), contents));
-            self.store.window.add_run(Rc::clone(&run), observed);
-            self.store.overlay.add_run(run, engines);
-        } else {
-            self.enqueue(&record);
-            self.store.window.open(at, observed);
-            // Transactions only scan the change log, without validation, so they need neither window nor filter.
-            let change_row = stamped_keys_offset(&record.bytes);
-            for (offset, op) in record.ops() {
-                self.store.overlay.add(&record, &op);
-                if Some(offset) != change_row {
-                    self.store.window.add(&op);
-                }
-            }
-        }
-        self.append(record);
+        let contents: Contents = contents.unwrap_or_else(|| Contents::of(&bytes));
+        let run = Arc::new(Run::new(Record { bytes, at, index }, contents));
+        // The pins are read after `append` has advanced the shared clock: a pin that they lack is then above this commit.
+        self.append(&run);
+        let horizon: Timestamp = self.store.window.horizon(&self.tracked, &self.shared_clock);
+        self.store.window.add(run, horizon);
     }
 
-    /// Registers `record` as the newest commit. The shared clock must have observed it.
-    pub(super) fn append(&mut self, record: Rc<Record>) {
-        if self.shared_clock.oldest_pin() < record.at {
+    /// Registers a submitted record as the newest commit. The caller adds it to the window before anything else runs.
+    pub(super) fn append(&mut self, run: &Run) {
+        let Record { at, index, .. } = run.record;
+        assert!(index > self.last.index, "records are published in log order");
+        self.shared_clock.observe(at);
+        if self.shared_clock.oldest_pin() < at {
             self.positions.push_back(self.last);
         }
-        self.last = Snapshot { at: record.at, index: record.index };
-        self.floor.raise(record.at);
-        self.change_capture.count(&record.bytes, record.index, self.acknowledged.index);
-        self.unstable.push_back(record);
-    }
-
-    /// Puts a record into the queues of the engines that have to apply it.
-    fn enqueue(&mut self, record: &Rc<Record>) {
-        let mut engines: SmallVec<[EngineCode; 2]> = SmallVec::new();
-        for (_, op) in record.ops() {
-            self.store.enqueue_for(op.space().engine(), &mut engines, record);
-            match op {
-                Op::CreateSpace { space, .. } => drop(self.store.dropped.remove(&space)),
-                Op::DropSpace { space } => {
-                    self.store.dropped.insert(space);
-                    self.has_obstacles = true;
-                }
-                Op::Put { .. } | Op::Delete { .. } => continue,
+        self.last = Snapshot { at, index };
+        self.floor.raise(at);
+        self.change_capture.count(&run.record.bytes, index, self.acknowledged.index);
+        self.unstable.push_back(self.last);
+        if run.contents().changes_spaces() {
+            for space in &run.contents().created {
+                self.store.dropped.remove(space);
             }
-            self.spaces_changed = record.index;
+            // A later record that wrote to a dropped space would stop recovery, so commits now check their spaces.
+            self.store.dropped.extend(&run.contents().dropped);
+            self.has_obstacles |= !self.store.dropped.is_empty();
+            self.spaces_changed = index;
         }
-    }
-
-    /// Queues a large record for the engines that have to apply it, and returns those engines.
-    pub(super) fn enqueue_run(&mut self, record: &Rc<Record>, contents: &Contents) -> SmallVec<[EngineCode; 2]> {
-        let mut engines: SmallVec<[EngineCode; 2]> = SmallVec::new();
-        let spaces = contents.created.iter().copied().chain(contents.written()).chain(contents.dropped.iter().copied());
-        for space in spaces {
-            self.store.enqueue_for(space.engine(), &mut engines, record);
-        }
-        for space in &contents.created {
-            self.store.dropped.remove(space);
-        }
-        self.store.dropped.extend(&contents.dropped);
-        self.note_obstacles();
-        if !contents.created.is_empty() || !contents.dropped.is_empty() {
-            self.spaces_changed = record.index;
-        }
-        engines
     }
 }
 
 /// Returns the writes that go into the record: those to spaces that exist after the commit.
 pub(super) fn surviving(writes: &WriteSet) -> impl Iterator<Item = WrittenKey<'_>> {
-    let any_dropped = writes.spaces().iter().any(|change| matches!(change, SpaceChange::Dropped(_)));
+    let any_dropped = writes.drops_any();
     writes.iter().filter(move |(space, ..)| !(any_dropped && writes.dropped(*space)))
 }
 
@@ -244,7 +219,8 @@ pub(super) fn encoded_len(writes: &WriteSet) -> usize {
         SpaceChange::Created(_, options) => RecordWriter::create_len(options),
         SpaceChange::Dropped(_) => RecordWriter::drop_len(),
     });
-    spaces.sum::<usize>() + writes.changes.encoded_len() + rows_len(surviving(writes))
+    let rows: usize = if writes.drops_any() { rows_len(surviving(writes)) } else { writes.encoded_rows_len() };
+    spaces.sum::<usize>() + writes.changes.encoded_len() + rows
 }
 
 /// A space, a key, and the new row or `None` for a deletion.
@@ -259,16 +235,6 @@ pub(super) fn rows_len<'a>(rows: impl Iterator<Item = WrittenKey<'a>>) -> usize 
     rows.map(length).sum()
 }
 
-/// Adds rows to a record.
-pub(super) fn encode_rows<'a>(record: &mut RecordWriter, rows: impl Iterator<Item = WrittenKey<'a>>) {
-    for (space, key, row) in rows {
-        match row {
-            Some(row) => record.put(space, key, row),
-            None => record.delete(space, key),
-        }
-    }
-}
-
 pub(super) fn encode(writes: &WriteSet, ops_bytes: usize) -> RecordWriter {
     let mut record = RecordWriter::new(ops_bytes);
     for change in space_changes(writes) {
@@ -279,7 +245,7 @@ pub(super) fn encode(writes: &WriteSet, ops_bytes: usize) -> RecordWriter {
     if writes.changes.len() > 0 {
         writes.changes.encode(&mut record);
     }
-    encode_rows(&mut record, surviving(writes));
+    record.rows(surviving(writes));
     for change in space_changes(writes) {
         if let SpaceChange::Dropped(space) = change {
             record.drop(*space);

@@ -55,6 +55,7 @@ impl ExportedSnapshot {
 
 impl Txn {
     /// Exports this transaction's snapshot. Returns `None` before its first statement.
+    #[inline]
     pub fn exported(&self) -> Option<ExportedSnapshot> {
         let state = self.state();
         let tracked = match state.registered {

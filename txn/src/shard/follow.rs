@@ -1,5 +1,6 @@
 //! Applying replicated records on a follower.
 
+use std::collections::VecDeque;
 use std::mem::swap;
 use std::sync::Arc;
 
@@ -62,7 +63,7 @@ impl Shard {
     /// Returns the number of batches that the slowest engine has not applied. Callers of [`Self::follow`] use it for
     /// backpressure.
     pub fn backlog(&self) -> usize {
-        self.store.progress.iter().map(|progress| progress.unapplied.len()).max().unwrap_or(0)
+        self.store.window.backlogs().map(VecDeque::len).max().unwrap_or(0)
     }
 }
 

@@ -131,7 +131,7 @@ impl History {
         let (store, at) = (&shard.store, shard.durable.at);
         let stored = |key| {
             let mut row = Vec::new();
-            match store.overlay.get(self.overrides, key, at) {
+            match store.window.get(self.overrides, key, at) {
                 Some(version) => row.extend_from_slice(version.row?),
                 None => {
                     let engine = store.engines.get(self.overrides.engine())?;
@@ -261,8 +261,8 @@ impl History {
 
     /// Returns whether the rows that override the retention have been applied up to `index`.
     pub fn has_settings_of(shard: &Shard, index: LogIndex) -> bool {
-        let progress = shard.history.as_ref().and_then(|history| shard.store.progress(history.overrides.engine()));
-        progress.and_then(|progress| progress.unapplied.front()).is_none_or(|next| next.index > index)
+        let unapplied = shard.history.as_ref().map(|history| shard.store.window.unapplied(history.overrides.engine()));
+        unapplied.and_then(|runs| runs.front()).is_none_or(|next| next.record.index > index)
     }
 
     /// Returns the current extent of the history.

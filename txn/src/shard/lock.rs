@@ -25,7 +25,7 @@ impl Shard {
         mode: LockMode,
         wait: Wait,
     ) -> Result<Lock, TxnError> {
-        let answer = self.lock_constraint(txn, space, key, mode, wait)?;
+        let answer = request_lock(self, txn, space, key, mode, wait)?;
         if answer == Lock::Granted && !fault!(NoCatchUp) {
             self.catch_up(txn.state_mut(), space, key)?;
         }
@@ -81,6 +81,7 @@ impl Shard {
     }
 
     /// Makes sure that the newest version of a key is visible.
+    #[inline]
     fn catch_up(&mut self, state: &mut State, space: SpaceId, key: &[u8]) -> Result<(), TxnError> {
         match self.store.change_since_snapshot(state, space, key, self.last.at)? {
             Change::None => Ok(()),
@@ -90,6 +91,7 @@ impl Shard {
     }
 
     /// Advances the snapshot, restarts the statement or fails, after a lock found a version newer than the snapshot.
+    #[inline(never)]
     fn handle_newer_version(&mut self, state: &mut State, conflict: Conflict) -> Result<(), TxnError> {
         if state.tracking {
             return self.handle_newer_version_tracked(state, conflict);
@@ -120,7 +122,7 @@ impl Shard {
     }
 }
 
-#[inline]
+#[inline(always)]
 fn request_lock(
     shard: &mut Shard,
     txn: &mut Txn,
@@ -171,7 +173,7 @@ pub struct TableLockTag {
 impl TableLockTag {
     /// Like [`Shard::lock`].
     pub fn lock(self, shard: &mut Shard, txn: &mut Txn, mode: TableLockMode, wait: Wait) -> Result<Lock, TxnError> {
-        let answer = self.lock_at_snapshot(shard, txn, mode, wait)?;
+        let answer = request_lock(shard, txn, self.space, &self.key, mode, wait)?;
         if answer == Lock::Granted && !fault!(NoCatchUp) {
             shard.catch_up(txn.state_mut(), self.space, &self.key)?;
         }

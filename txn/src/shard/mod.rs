@@ -20,7 +20,6 @@ use crate::event::Event;
 use crate::locks::LockManager;
 use crate::ports::{Applier, CommitLog};
 use crate::read_watermark::ReadWatermark;
-use crate::record::Record;
 use crate::shared_clock::SharedClock;
 use crate::snapshots::{ActiveSet, Snapshot};
 use crate::txn::{Orphans, State, StatePool};
@@ -79,7 +78,7 @@ pub struct ShardConfig {
     /// range per space. Default 64 MiB.
     pub reads_bytes_max: usize,
     /// Maximum number of recently committed keys that are retained for validation. Above it, the oldest are discarded
-    /// and transactions with older snapshots fail with 40001. Default 16 million, or about 1.5 GB.
+    /// and transactions with older snapshots fail with 40001. Default 16 million, or about 0.6 GB.
     pub window_keys_max: usize,
     /// A batch with at least this many operations is searched in place instead of being indexed key by key. Default
     /// 4096; any value is correct.
@@ -135,8 +134,8 @@ pub struct Shard {
     has_obstacles: bool,
     /// The commit that last returned [`TxnError::Undecided`].
     unfinished: Option<Unfinished>,
-    /// The records that are submitted but not durable, acknowledged or not, in log order.
-    unstable: VecDeque<Rc<Record>>,
+    /// The commits that are submitted but not durable, acknowledged or not, in log order.
+    unstable: VecDeque<Snapshot>,
     locks: LockManager,
     #[cfg(feature = "policies")]
     policy: policy::locking::PolicyState,
@@ -226,7 +225,7 @@ impl Shard {
         Self {
             floor: TimestampFloor::new(engines.floor()),
             history: None,
-            store: CommittedStore::new(engines, start, config.window_keys_max),
+            store: CommittedStore::new(engines, start, &config),
             config,
             log,
             applier,
@@ -351,7 +350,7 @@ impl Shard {
             snapshots: self.tracked.len() + self.plain.len(),
             locks,
             waiting,
-            overlay_versions: self.store.overlay.len(),
+            overlay_versions: self.store.window.overlay_len(),
             window_keys: self.store.window.len(),
             ..self.stats
         }
@@ -367,7 +366,7 @@ impl Shard {
         self.poisoned = Some(reason.into());
         self.publish_watermark();
         self.unstable.clear();
-        self.store.overlay.clear();
+        self.store.window.hide_all();
         self.events.push(Event::Poisoned);
     }
 
@@ -376,12 +375,15 @@ impl Shard {
         self.poisoned.as_deref()
     }
 
+    #[inline]
     fn check_alive(&self) -> Result<(), TxnError> {
-        match &self.poisoned {
-            None => Ok(()),
-            Some(reason) => Err(TxnError::Poisoned { reason: reason.clone(), fate: CommitOutcome::DidNotHappen }),
-        }
+        self.poisoned.as_deref().map_or(Ok(()), |reason| Err(poisoned_error(reason)))
     }
+}
+
+#[cold]
+fn poisoned_error(reason: &str) -> TxnError {
+    TxnError::Poisoned { reason: reason.to_owned(), fate: CommitOutcome::DidNotHappen }
 }
 
 impl std::fmt::Debug for Shard {

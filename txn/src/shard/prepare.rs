@@ -22,7 +22,6 @@
 //!   too.
 
 use std::ops::Bound;
-use std::rc::Rc;
 use std::sync::Arc;
 
 use cairn_base::limits::MIB;
@@ -283,7 +282,7 @@ impl Shard {
         row: Option<(SpaceId, &[u8])>,
     ) -> Result<Commit, TxnError> {
         let (record, contents) = undecided.writes.into_parts();
-        let mut bytes = Rc::into_inner(record).expect("a prepared record is not shared").bytes;
+        let mut bytes = record.bytes;
         if let Some((row, committed)) = row.zip(committed) {
             overwrite(&mut bytes, row, 0, committed.0.to_be_bytes());
         }
@@ -298,7 +297,7 @@ impl Shard {
             }
         };
         if let Some(prepared) = undecided.prepared {
-            let record = Rc::new(Record { bytes: bytes.clone(), at, index });
+            let record = Record { bytes: bytes.clone(), at, index };
             self.late.push(prepared, committed, Run::new(record, contents.clone()));
         }
         self.publish(bytes, Some(contents), at, index);
@@ -504,7 +503,7 @@ fn decision_key(txn: TxnId) -> Vec<u8> {
 }
 
 pub(super) fn undecided_run(bytes: Arc<[u8]>, contents: Contents) -> Run {
-    Run::new(Rc::new(Record { bytes, at: Timestamp::ZERO, index: LogIndex::ZERO }), contents)
+    Run::new(Record { bytes, at: Timestamp::ZERO, index: LogIndex::ZERO }, contents)
 }
 
 /// Releases the locks of a decided transaction, and wakes the readers of a timed part.

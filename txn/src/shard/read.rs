@@ -19,6 +19,7 @@ use crate::writeset::WriteMark;
 impl Shard {
     /// Reads one row at the transaction's snapshot. On `Ok(true)` the row is appended to `out`; otherwise `out` is
     /// unchanged.
+    #[inline]
     pub fn get(&self, txn: &Txn, space: SpaceId, key: &[u8], out: &mut Vec<u8>) -> Result<bool, TxnError> {
         self.get_seen(txn, space, key, None, out)
     }
@@ -65,8 +66,9 @@ impl Shard {
         let runs = late::visible(self, state, space, Read::Range(range))?;
         let mut cursor = self.store.scan_at(state, space, range, direction, at, tracking)?;
         if !runs.is_empty() {
-            let runs = runs.into_iter().map(|run| run.scan(space, range, direction));
-            cursor.merge.set_overlay(self.store.overlay.scan(space, range, at, direction).with_runs(runs));
+            let mut overlay = self.store.window.scan(space, range, at, direction);
+            runs.into_iter().for_each(|run| overlay.add_run(run.scan(space, range, direction)));
+            cursor.merge.set_overlay(overlay);
         }
         Ok(cursor)
     }
@@ -167,7 +169,7 @@ impl Shard {
         direction: Direction,
     ) -> Result<Option<ReadTask>, TxnError> {
         let engine = self.store.engines.of(space)?;
-        let in_engine = engine.resident && self.store.overlay.creation(space).is_none();
+        let in_engine = engine.resident && self.store.window.creation(space).is_none();
         let task = || {
             let engine = Arc::clone(&engine.engine);
             ReadTask::range(engine, space, OwnedRange::copy(range), direction, txn.state().read_timestamp(space))
@@ -178,11 +180,12 @@ impl Shard {
     /// Like [`Self::prefetch`], for a list of keys. Used by index scans, which know the rows that they will read next.
     pub fn prefetch_keys(&self, txn: &Txn, space: SpaceId, keys: Vec<Vec<u8>>) -> Result<Option<ReadTask>, TxnError> {
         let engine = self.store.engines.of(space)?;
-        let in_engine = engine.resident && self.store.overlay.creation(space).is_none();
+        let in_engine = engine.resident && self.store.window.creation(space).is_none();
         let task = || ReadTask::keys(Arc::clone(&engine.engine), space, keys, txn.state().read_timestamp(space));
         Ok(in_engine.then(task))
     }
 
+    #[inline]
     fn reading<'t>(&self, txn: &'t Txn) -> Result<&'t State, TxnError> {
         self.check_alive()?;
         let state = txn.state();
@@ -195,6 +198,7 @@ impl Shard {
 impl Txn {
     /// Records the read of a row that the caller has read ahead, through an unrecorded view of the same snapshot.
     #[doc(hidden)]
+    #[inline]
     pub fn record_read(&self, space: SpaceId, key: &[u8], columns: Option<&Arc<dyn ColumnReadSet>>) {
         let state = self.state();
         if state.records_reads() && own_row(state, state.view_mark(), space, key, &mut Vec::new()).is_none() {
@@ -205,6 +209,7 @@ impl Txn {
 
 /// Reads the transaction's own write of `key`, as of `mark` if one is given. Returns `None` if the committed
 /// state must be read instead.
+#[inline]
 fn own_row(state: &State, mark: Option<&WriteMark>, space: SpaceId, key: &[u8], out: &mut Vec<u8>) -> Option<bool> {
     if state.writes.is_empty() {
         return None;

@@ -6,7 +6,6 @@ use cairn_engine_api::{Persisted, Stamp};
 use super::{History, Shard};
 use crate::record::{self, ApplyError, RecordError, RecordView};
 use crate::snapshots::Snapshot;
-use crate::window::Window;
 
 /// A record could not be replayed.
 #[derive(Debug, thiserror::Error)]
@@ -68,7 +67,7 @@ impl Shard {
         for progress in &mut self.store.progress {
             progress.applied = Persisted { index, at };
         }
-        self.store.window = Window::new(at, self.config.window_keys_max);
+        self.store.window.start_after(at);
         History::advance(self);
         Ok(())
     }

@@ -34,8 +34,8 @@ impl Shard {
         let whole = self.poisoned.is_none()
             && self.acknowledged.at == self.durable.at
             && self.store.engines.slots().all(is_there);
-        let unapplied = self.store.progress.iter().filter_map(|progress| progress.unapplied.front());
-        let applied = unapplied.map(|oldest| Timestamp(oldest.at.0 - 1)).fold(self.durable.at, Timestamp::min);
+        let unapplied = self.store.window.backlogs().filter_map(|runs| runs.front());
+        let applied = unapplied.map(|oldest| Timestamp(oldest.record.at.0 - 1)).fold(self.durable.at, Timestamp::min);
         read_watermark.publish_slow_applied(applied);
         read_watermark.publish(whole.then_some(self.durable.at));
         Readers::update_horizon(self);

@@ -1,30 +1,32 @@
-//! The committed data of a shard: its engines, the overlay of versions that they have not applied yet, and the window
-//! of recent commits. Every committed version is in the overlay until its engine has applied it.
+//! The committed data of a shard: its engines, and the window of recent commits. Every committed version is in the
+//! window's overlay until its engine has applied it.
 
-use std::collections::VecDeque;
-use std::rc::Rc;
 use std::sync::Arc;
 
 use cairn_base::limits::MIB;
 use cairn_base::{EngineCode, LogIndex, SpaceId, Timestamp, fault};
-use cairn_engine_api::{Cursor, Direction, EngineError, KeyRange, Persisted, Stamp};
+use cairn_engine_api::{Cursor, Direction, EngineError, KeyRange, Op, Persisted, Stamp};
 use rustc_hash::FxHashSet;
 use smallvec::SmallVec;
 
+use super::ShardConfig;
 use super::commit::surviving;
 use super::large::Encoded;
 use crate::cursor::{Merge, Pulled, TxnCursor};
 use crate::engines::{Engines, Registered};
 use crate::error::TxnError;
 use crate::fetch::ReadTask;
-use crate::overlay::{Overlay, OverlayScan};
 use crate::ports::Applier;
 use crate::readset::Read;
-use crate::record::{self, Record};
+use crate::run::Run;
 use crate::run::deleted_prefix::{DeletedPrefixes, ScanRequest};
 use crate::txn::State;
+use crate::window::overlay::OverlayScan;
 use crate::window::{Change, Window};
 use crate::writeset::WriteSet;
+
+/// A group of records for one call of an engine ends once it has this many operations, which bounds its memory.
+const GROUP_OPS_MAX: usize = 1_024;
 
 /// A record with more bytes than this goes to the applier thread, if there is one. See also
 /// [`ShardConfig::apply_ops_max`](super::ShardConfig::apply_ops_max).
@@ -35,7 +37,6 @@ pub(super) struct CommittedStore {
     pub(super) engines: Engines,
     /// Apply progress, indexed by engine code.
     pub(super) progress: Vec<Progress>,
-    pub(super) overlay: Overlay,
     pub(super) window: Window,
     /// Spaces dropped since startup. No commit may write to them. Space ids are never reused.
     pub(super) dropped: FxHashSet<SpaceId>,
@@ -45,29 +46,35 @@ pub(super) struct CommittedStore {
 /// The apply progress of one engine.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    /// The submitted records that this engine has not applied, in log order.
-    pub(super) unapplied: VecDeque<Rc<Record>>,
     /// Last record applied.
     pub(super) applied: Persisted,
     /// The last record that was sent to the applier for a fast engine. Zero once all such records are applied.
     pub(super) away: LogIndex,
 }
 
-impl Progress {
-    /// Returns whether this engine still has to apply `record`.
-    fn concerns(&self, record: &Record) -> bool {
-        self.unapplied.binary_search_by_key(&record.index, |queued| queued.index).is_ok()
+/// The records that one sync has made durable: those after `after` and up to `upto`.
+#[derive(Clone, Copy)]
+pub(super) struct Synced {
+    pub(super) after: LogIndex,
+    pub(super) upto: LogIndex,
+    /// The garbage collection watermark for their stamps.
+    pub(super) watermark: Timestamp,
+}
+
+impl Synced {
+    fn stamp(self, run: &Run) -> Stamp {
+        Stamp { at: run.record.at, index: run.record.index, watermark: self.watermark }
     }
 }
 
 impl CommittedStore {
     /// Creates the store over engines that have applied everything up to `start`.
-    pub(super) fn new(engines: Engines, start: Persisted, window_keys_max: usize) -> Self {
+    pub(super) fn new(engines: Engines, start: Persisted, config: &ShardConfig) -> Self {
         let codes = engines.slots().map(|(code, _)| usize::from(code.0) + 1).max().unwrap_or(0);
         let progress = (0..codes).map(|_| Progress { applied: start, ..Progress::default() }).collect();
-        let window = Window::new(start.at, window_keys_max);
+        let window = Window::new(start.at, config.window_keys_max, config.run_ops_min);
         let (dropped, deleted_prefixes) = (FxHashSet::default(), DeletedPrefixes::default());
-        Self { engines, progress, overlay: Overlay::default(), window, dropped, deleted_prefixes }
+        Self { engines, progress, window, dropped, deleted_prefixes }
     }
 
     /// Reads a committed row from the overlay or the engine, ignoring the transaction's own writes.
@@ -79,15 +86,12 @@ impl CommittedStore {
         at: Timestamp,
         out: &mut Vec<u8>,
     ) -> Result<bool, TxnError> {
-        if let Some(oldest) = self.oldest_unapplied(space, at) {
-            let maybe = self.window.maybe_since(space, key, Timestamp(oldest.0 - 1));
-            if let Some(version) = maybe.then(|| self.overlay.get(space, key, at)).flatten() {
-                state.depends_on(version.index);
-                out.extend_from_slice(version.row.unwrap_or_default());
-                return Ok(version.row.is_some());
-            }
+        if let Some(version) = self.window.get(space, key, at) {
+            state.depends_on(version.index);
+            out.extend_from_slice(version.row.unwrap_or_default());
+            return Ok(version.row.is_some());
         }
-        if let Some(index) = self.overlay.creation(space) {
+        if let Some(index) = self.window.creation(space) {
             // The engine has not created the space yet, regardless of the snapshot's age.
             state.depends_on(index);
             return Ok(false);
@@ -116,9 +120,9 @@ impl CommittedStore {
     ) -> Result<TxnCursor<'a>, TxnError> {
         let registered = self.engines.of(space)?;
         let own = state.writes.scan_as_of(state.view_mark(), space, range, direction);
-        let unapplied = self.oldest_unapplied(space, at).is_some() && !fault!(ScanSkipsTheOverlay);
-        let mut overlay = unapplied.then(|| self.overlay.scan(space, range, at, direction));
-        let creation = self.overlay.creation(space);
+        let unapplied = self.window.has_overlay(space, at) && !fault!(ScanSkipsTheOverlay);
+        let mut overlay = unapplied.then(|| self.window.scan(space, range, at, direction));
+        let creation = self.window.creation(space);
         creation.into_iter().for_each(|index| state.depends_on(index));
         let engine = match state.writes.has_whole(space) || creation.is_some() {
             true => None,
@@ -131,14 +135,14 @@ impl CommittedStore {
                     false => registered.scan_on_core(space, rest, at, direction),
                 };
                 if matches!(opened, Err(EngineError::NotResident)) {
-                    return Err(TxnError::NotResident(state.misses.fetch_scan(registered, &self.overlay, scan, 0)));
+                    return Err(TxnError::NotResident(state.misses.fetch_scan(registered, &self.window, scan, 0)));
                 }
                 Some(opened?)
             }
         };
         let merge = Merge::new(direction, own, overlay, engine);
-        let (engine, overlay, pulled) = (registered, &self.overlay, Pulled::default());
-        Ok(TxnCursor { merge, state, engine, overlay, space, at, range, direction, tracking, columns: None, pulled })
+        let (engine, window, pulled) = (registered, &self.window, Pulled::default());
+        Ok(TxnCursor { merge, state, engine, window, space, at, range, direction, tracking, columns: None, pulled })
     }
 
     /// Opens the engine's cursor over the `rest` of a scan, for a transaction that has [missed](crate::fetch::Misses).
@@ -176,31 +180,24 @@ impl CommittedStore {
         overlay: &mut OverlayScan<'a>,
     ) -> Option<KeyRange<'a>> {
         let ScanRequest { space, range, direction, at } = scan;
-        let oldest = self.progress(space.engine())?.unapplied.front()?;
+        let oldest = self.window.unapplied(space.engine()).front().filter(|run| self.window.is_large(run))?;
         let open = move || self.engines.of(space).ok()?.scan_on_core(space, range, at, direction).ok();
         let rest = self.deleted_prefixes.skip(scan, oldest, overlay, open)?;
-        state.depends_on(oldest.index);
+        state.depends_on(oldest.record.index);
         Some(rest)
-    }
-
-    /// Returns the oldest commit that is visible at `at` and not yet applied by the engine of `space`. Only keys
-    /// written since then can be in the overlay.
-    fn oldest_unapplied(&self, space: SpaceId, at: Timestamp) -> Option<Timestamp> {
-        let oldest = self.progress(space.engine())?.unapplied.front()?.at;
-        (oldest <= at).then_some(oldest)
     }
 
     /// Returns the newest record in the snapshot that the engine of `space` has not applied, or the record that creates
     /// the space, even if that is newer than the snapshot.
     pub(super) fn ready(&self, space: SpaceId, state: &State) -> LogIndex {
-        let Some(progress) = self.progress(space.engine()) else { return LogIndex::ZERO };
-        let read_timestamp = state.read_timestamp(space);
-        let visible = progress.unapplied.partition_point(|record| record.at <= read_timestamp);
-        let newest = visible.checked_sub(1).map_or(LogIndex::ZERO, |newest| progress.unapplied[newest].index);
-        newest.max(self.overlay.creation(space).unwrap_or(LogIndex::ZERO))
+        let (unapplied, read_timestamp) = (self.window.unapplied(space.engine()), state.read_timestamp(space));
+        let visible = unapplied.partition_point(|run| run.record.at <= read_timestamp);
+        let newest = visible.checked_sub(1).map_or(LogIndex::ZERO, |newest| unapplied[newest].record.index);
+        newest.max(self.window.creation(space).unwrap_or(LogIndex::ZERO))
     }
 
     /// Returns whether `key` was written after the snapshot. `newest` is the timestamp of the newest commit.
+    #[inline]
     pub(super) fn change_since_snapshot(
         &self,
         state: &State,
@@ -219,6 +216,7 @@ impl CommittedStore {
     }
 
     /// Compares the row versions themselves, because the window may not reach back to a READ ONLY snapshot.
+    #[cold]
     fn compare_versions(
         &self,
         state: &State,
@@ -250,47 +248,36 @@ impl CommittedStore {
         gone.map_or(Ok(()), |space| Err(TxnError::Engine(EngineError::NoSuchSpace(space))))
     }
 
-    pub(super) fn enqueue_for(
-        &mut self,
-        engine: EngineCode,
-        engines: &mut SmallVec<[EngineCode; 2]>,
-        record: &Rc<Record>,
-    ) {
-        if engines.last() != Some(&engine) && !engines.contains(&engine) {
-            engines.push(engine);
-            self.progress[usize::from(engine.0)].unapplied.push_back(Rc::clone(record));
-        }
-    }
-
-    /// Applies a durable record to the fast engines, and passes it to `applier` for the others.
-    pub(super) fn deliver(
-        &mut self,
-        record: &Rc<Record>,
-        stamp: Stamp,
-        ops_max: usize,
-        applier: &mut dyn Applier,
-    ) -> Result<(), record::ApplyError> {
-        let is_long = record.view().len() > ops_max || (record.bytes.len() > APPLY_BYTES_MAX && ops_max != usize::MAX);
+    /// Applies the records of one sync to the fast engines, and passes them to `applier` for the others.
+    pub(super) fn deliver(&mut self, synced: Synced, ops_max: usize, applier: &mut dyn Applier) -> Result<(), String> {
+        let is_long =
+            |run: &Run| run.len() > ops_max || (run.record.bytes.len() > APPLY_BYTES_MAX && ops_max != usize::MAX);
         for (code, registered) in self.engines.slots() {
-            let progress = &mut self.progress[usize::from(code.0)];
-            let away = progress.away != LogIndex::ZERO || is_long;
-            if registered.slow_apply || away {
-                // Stays in the engine's queue until the applier reports it.
-                if progress.concerns(record) {
-                    if !registered.slow_apply {
-                        progress.away = record.index;
-                    }
-                    applier.submit(Arc::clone(&record.bytes), code, stamp);
-                    if fault!(OverlayForgetsEarly) {
-                        self.overlay.applied(record, code);
-                    }
-                }
+            let unapplied = self.window.unapplied(code);
+            if unapplied.is_empty() {
                 continue;
             }
-            if progress.unapplied.pop_front_if(|oldest| oldest.index == record.index).is_some() {
-                record::apply(registered.engine.as_ref(), code, &record.bytes, stamp)?;
-                progress.applied = Persisted { index: record.index, at: record.at };
-                self.overlay.applied(record, code);
+            let progress: &mut Progress = &mut self.progress[usize::from(code.0)];
+            // An engine has one writer, so the core applies nothing until the applier has finished.
+            if !registered.slow_apply && progress.away == LogIndex::ZERO {
+                let short = unapplied.iter().take_while(|run| run.record.index <= synced.upto && !is_long(run));
+                let last: LogIndex = apply_in_groups(registered, code, short.map(Arc::as_ref), synced)?;
+                // Only now may the versions leave the overlay, or a read would find them nowhere.
+                progress.applied = self.window.applied(code, last).unwrap_or(progress.applied);
+            }
+            // The rest stays in the overlay until the applier reports it.
+            let unapplied = self.window.unapplied(code);
+            let new = unapplied.range(unapplied.partition_point(|run| run.record.index <= synced.after)..);
+            let mut submitted: Timestamp = Timestamp::ZERO;
+            for run in new.take_while(|run| run.record.index <= synced.upto) {
+                if !registered.slow_apply {
+                    progress.away = run.record.index;
+                }
+                applier.submit(Arc::clone(&run.record.bytes), code, synced.stamp(run));
+                submitted = run.record.at;
+            }
+            if fault!(OverlayForgetsEarly) {
+                self.window.hide(code, submitted);
             }
         }
         Ok(())
@@ -298,7 +285,7 @@ impl CommittedStore {
 
     /// Returns the index up to which all engines have applied everything. `newest` is the last index in the log.
     pub(super) fn applied_through(&self, newest: LogIndex) -> LogIndex {
-        let oldest = self.progress.iter().filter_map(|progress| progress.unapplied.front()).map(|record| record.index);
+        let oldest = self.window.backlogs().filter_map(|runs| runs.front()).map(|run| run.record.index);
         oldest.min().map_or(newest, |oldest| LogIndex(oldest.0 - 1))
     }
 
@@ -307,6 +294,46 @@ impl CommittedStore {
     }
 }
 
+/// Applies records to a fast engine. Returns the index of the last one, or zero.
+fn apply_in_groups<'a>(
+    registered: &Registered,
+    code: EngineCode,
+    mut runs: impl Iterator<Item = &'a Run>,
+    synced: Synced,
+) -> Result<LogIndex, String> {
+    let (mut ops, mut last): (Vec<Op<'a>>, LogIndex) = (Vec::new(), LogIndex::ZERO);
+    loop {
+        let (mut group, mut keys): (SmallVec<[&Run; 16]>, usize) = (SmallVec::new(), 0);
+        while keys < GROUP_OPS_MAX
+            && let Some(run) = runs.next()
+        {
+            keys += run.len();
+            group.push(run);
+        }
+        let Some(newest) = group.last() else { return Ok(last) };
+        last = newest.record.index;
+        if fault!(ApplyOutOfOrder) {
+            group.reverse();
+        }
+        ops.clear();
+        ops.reserve(keys);
+        let mut ends: SmallVec<[usize; 16]> = SmallVec::new();
+        for run in &group {
+            run.push_ops(code, &mut ops);
+            ends.push(ops.len());
+        }
+        let (mut batches, mut start): (SmallVec<[(&[Op<'_>], Stamp); 16]>, usize) = (SmallVec::new(), 0);
+        for (run, end) in group.iter().zip(&ends) {
+            batches.push((&ops[std::mem::replace(&mut start, *end)..*end], synced.stamp(run)));
+        }
+        registered
+            .engine
+            .apply_group(&batches)
+            .map_err(|error| format!("apply the records up to {}: {error}", last.0))?;
+    }
+}
+
+#[inline]
 fn engine_get(
     registered: &Registered,
     space: SpaceId,

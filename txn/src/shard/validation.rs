@@ -1,6 +1,7 @@
 //! Read validation. It runs at commit, and before a serializable snapshot advances to the newest commit.
 
 use cairn_base::{SpaceId, Timestamp, fault};
+use smallvec::SmallVec;
 
 use super::Shard;
 use super::late::LateCommits;
@@ -74,15 +75,18 @@ impl Validation<'_> {
         if self.late.may_show(space, read, since) {
             return false;
         }
-        let mut compared = 0;
-        let mut is_unchanged = |key: &[u8]| {
-            compared += 1;
-            compared <= COMPARED_ROWS_MAX && self.columns_unchanged(state, space, key, columns)
+        let range = match read {
+            Read::Point(key) => return self.columns_unchanged(state, space, key, columns),
+            Read::Range(range) => range,
         };
-        match read {
-            Read::Point(key) => is_unchanged(key),
-            Read::Range(range) => self.store.window.all_written(space, range, since, is_unchanged),
-        }
+        let mut compared: SmallVec<[&[u8]; COMPARED_ROWS_MAX]> = SmallVec::new();
+        self.store.window.all_written(space, range, since, |key| {
+            if compared.contains(&key) {
+                return true;
+            }
+            compared.push(key);
+            compared.len() <= COMPARED_ROWS_MAX && self.columns_unchanged(state, space, key, columns)
+        })
     }
 
     /// Returns whether the columns that were read are unchanged in a row that was written after the snapshot. Returns

@@ -11,12 +11,14 @@ use crate::writeset::SpaceChange;
 
 impl Shard {
     /// Inserts or updates a row. The key must be locked in mode `NoKeyUpdate` or `Update`.
+    #[inline]
     pub fn put(&self, txn: &mut Txn, space: SpaceId, key: &[u8], value: &[u8]) -> Result<(), TxnError> {
         WriteChecks(self).debug_check_lock(txn, space, key);
         self.write(txn.state_mut(), space, key, Some(value))
     }
 
     /// Writes a row without a lock. No other transaction may know the key, as with a new row id.
+    #[inline]
     pub fn put_fresh(&self, txn: &mut Txn, space: SpaceId, key: &[u8], value: &[u8]) -> Result<(), TxnError> {
         self.write(txn.state_mut(), space, key, Some(value))
     }
@@ -24,9 +26,7 @@ impl Shard {
     /// Deletes a row. The key must be locked in mode `NoKeyUpdate` or `Update`. Deleting a missing row is not an error.
     pub fn delete(&self, txn: &mut Txn, space: SpaceId, key: &[u8]) -> Result<(), TxnError> {
         WriteChecks(self).debug_check_lock(txn, space, key);
-        if let Some(is_deleted) = self.locks.deletion_flag(space, key) {
-            is_deleted.set(true);
-        }
+        self.locks.mark_deleted(&txn.state().locks, space, key);
         self.write(txn.state_mut(), space, key, None)
     }
 
@@ -38,11 +38,13 @@ impl Shard {
 
     /// Writes a key that is protected by the lock on another key, such as an index entry that ends in the locked row's
     /// key.
+    #[inline]
     pub fn put_covered(&self, txn: &mut Txn, space: SpaceId, key: &[u8], value: &[u8]) -> Result<(), TxnError> {
         self.write(txn.state_mut(), space, key, Some(value))
     }
 
     /// Deletes a key that is protected by the lock on another key. See [`Self::put_covered`].
+    #[inline]
     pub fn delete_covered(&self, txn: &mut Txn, space: SpaceId, key: &[u8]) -> Result<(), TxnError> {
         self.write(txn.state_mut(), space, key, None)
     }

@@ -33,6 +33,17 @@ impl WriteChecks<'_> {
     /// accepts deletions, because they eventually free memory.
     #[inline]
     pub(super) fn admit(&self, state: &mut State, space: SpaceId, bytes: u64, deletes: bool) -> Result<(), TxnError> {
+        let has_credit = |admitted: &&mut Admitted| admitted.engine == space.engine() && admitted.credit >= bytes;
+        let Some(admitted) = state.admitted.iter_mut().find(has_credit) else {
+            return self.request_credit(state, space, bytes, deletes);
+        };
+        admitted.credit -= bytes;
+        admitted.written += bytes;
+        Ok(())
+    }
+
+    #[inline(never)]
+    fn request_credit(&self, state: &mut State, space: SpaceId, bytes: u64, deletes: bool) -> Result<(), TxnError> {
         let registered = self.0.store.engines.of(space)?;
         if !registered.admission {
             return Ok(());

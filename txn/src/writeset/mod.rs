@@ -1,7 +1,7 @@
 //! The write set: a transaction's new versions in key order, with undo information.
 //!
 //! ```text
-//!   arena    | space key | value | space key | value | value' |    append-only; a savepoint is an offset in it
+//!   arena    | key | value | key | value | value' |                append-only; a savepoint is an offset in it
 //!   entries    [0: key, value'] [1: key, value]                    one per key written
 //!   order      1 0                                                 by (space, key)
 //!   undo       (0: value)                                          previous values of overwritten entries
@@ -21,11 +21,11 @@ mod tests;
 
 use crate::blocks::{Arena, At, Blocks};
 use crate::change_log::ChangeBuffer;
+use crate::record::RecordWriter;
 use order::{Order, Place, head};
 
-/// The size of the space id that precedes each stored key. It is big-endian, so that one comparison orders by space and
-/// key.
-const SPACE_BYTES: usize = 4;
+/// The bytes that a record adds to a key and its row: a tag, the space and their lengths.
+const OP_BYTES: usize = 8;
 
 /// The buffered writes of one transaction.
 #[derive(Debug, Default)]
@@ -49,8 +49,8 @@ pub(crate) struct WriteSet {
 
 #[derive(Clone, Copy, Debug)]
 struct Entry {
+    space: SpaceId,
     key_at: At,
-    /// Includes the space id prefix.
     key_len: u32,
     value: Value,
     /// The position of the undo record with its previous value, plus one. Zero means that there is none.
@@ -135,6 +135,7 @@ pub struct Rewritten<'a> {
 }
 
 impl WriteSet {
+    #[inline]
     pub(crate) fn is_empty(&self) -> bool {
         self.entries.is_empty() && self.spaces.is_empty()
     }
@@ -160,11 +161,9 @@ impl WriteSet {
 
     pub(crate) fn write(&mut self, space: SpaceId, key: &[u8], value: Written<'_>) {
         self.used = true;
-        let place = self.place_for(space, key);
         let head = head(space, key);
-        let found =
-            self.order.with_head(place, head).filter(|entry| self.compare(*entry, space, key) == Ordering::Equal);
-        self.bytes += key.len() + value.map_or(0, <[u8]>::len) + 2 * SPACE_BYTES;
+        let (place, found) = self.search(head, space, key);
+        self.bytes += key.len() + value.map_or(0, <[u8]>::len) + OP_BYTES;
         match found {
             Some(number) => {
                 let value = self.store(value);
@@ -173,11 +172,11 @@ impl WriteSet {
                 (entry.value, entry.undo_link) = (value, self.undo.len() as u32);
             }
             None => {
-                let key_at = self.arena.push(&space.0.to_be_bytes(), key);
-                let key_len = (SPACE_BYTES + key.len()) as u32;
-                let value = self.store(value);
+                let (key_at, key_len) = (self.arena.push(key, value.unwrap_or_default()), key.len() as u32);
+                let value =
+                    value.map_or(Value::Deleted, |row| Value::Row { at: key_at.after(key_len), len: row.len() as u32 });
                 self.order.insert(place, head, self.entries.len() as u32);
-                self.entries.push(Entry { key_at, key_len, value, undo_link: 0 });
+                self.entries.push(Entry { space, key_at, key_len, value, undo_link: 0 });
             }
         }
     }
@@ -198,8 +197,22 @@ impl WriteSet {
     }
 
     /// Returns whether this transaction created `space`.
+    #[inline]
     pub(crate) fn created(&self, space: SpaceId) -> bool {
         self.spaces.iter().any(|change| matches!(change, SpaceChange::Created(created, _) if *created == space))
+    }
+
+    pub(crate) fn drops_any(&self) -> bool {
+        self.spaces.iter().any(|change| matches!(change, SpaceChange::Dropped(_)))
+    }
+
+    /// Returns the length of all written keys and rows in a record.
+    pub(crate) fn encoded_rows_len(&self) -> usize {
+        let length = |entry: &Entry| match entry.value {
+            Value::Row { len, .. } => RecordWriter::put_len(entry.key_len as usize, len as usize),
+            Value::Deleted => RecordWriter::delete_len(entry.key_len as usize),
+        };
+        self.entries.iter_from(0).map(length).sum()
     }
 
     pub(crate) fn dropped(&self, space: SpaceId) -> bool {
@@ -229,6 +242,7 @@ impl WriteSet {
     }
 
     /// Returns the timestamp at which to read `space`: `snapshot`, or later if that is needed to see bulk-loaded rows.
+    #[inline]
     pub(crate) fn read_timestamp(&self, space: SpaceId, snapshot: Timestamp) -> Timestamp {
         match &self.bulk_load {
             Some(bulk_load) if bulk_load.spaces.contains(&space) => snapshot.max(bulk_load.upto),
@@ -242,6 +256,7 @@ impl WriteSet {
     }
 
     /// Like [`Self::get`], but ignores the writes after `mark` if one is given.
+    #[inline]
     pub(crate) fn get_as_of(&self, mark: Option<&WriteMark>, space: SpaceId, key: &[u8]) -> Option<Written<'_>> {
         self.value_as_of(mark, self.find(space, key)?)
     }
@@ -267,12 +282,22 @@ impl WriteSet {
     }
 
     fn find(&self, space: SpaceId, key: &[u8]) -> Option<u32> {
-        // COPY tests each key for a duplicate, and its keys often ascend.
-        let entry = match self.entries.len() > 64 {
-            true => self.order.with_head(self.place_for(space, key), head(space, key))?,
-            false => self.order.at(self.lower_bound(space, key))?,
-        };
-        (self.compare(entry, space, key) == Ordering::Equal).then_some(entry)
+        let head: u128 = head(space, key);
+        if self.order.lacks_head(head) { None } else { self.search(head, space, key).1 }
+    }
+
+    /// Returns the position of a key, whose prefix is `head`, and its entry if it has one.
+    #[inline]
+    fn search(&self, head: u128, space: SpaceId, key: &[u8]) -> (Place, Option<u32>) {
+        // The keys of a large statement often ascend.
+        let is_last = self.order.last().is_none_or(|(last_head, last)| {
+            last_head < head || (last_head == head && self.compare(last, space, key) == Ordering::Less)
+        });
+        if is_last {
+            return (self.order.end(), None);
+        }
+        let place: Place = self.order.lower_bound(head, |entry| self.compare(entry, space, key));
+        (place, self.order.with_head(place, head).filter(|entry| self.key(*entry) == (space, key)))
     }
 
     /// Returns the value that an entry had at `mark`, or `None` if it did not exist yet.
@@ -308,8 +333,8 @@ impl WriteSet {
     /// Iterates over all written keys in (space, key) order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (SpaceId, &[u8], Written<'_>)> {
         self.order.iter().map(|entry| {
-            let (space, key) = self.key(entry);
-            (space, key, self.value(entry))
+            let entry: &Entry = self.entries.get(entry as usize);
+            (entry.space, self.arena.get(entry.key_at, entry.key_len), self.bytes_of(entry.value))
         })
     }
 
@@ -364,9 +389,9 @@ impl WriteSet {
     /// Invalidates all marks.
     pub(crate) fn rename(&mut self, pairs: &[(SpaceId, SpaceId)]) {
         for number in 0..self.entries.len() {
-            let head = self.arena.get_mut(self.entries.get(number).key_at, SPACE_BYTES as u32);
-            if let Some((_, new)) = pairs.iter().find(|(old, _)| old.0.to_be_bytes() == *head) {
-                head.copy_from_slice(&new.0.to_be_bytes());
+            let space: &mut SpaceId = &mut self.entries.get_mut(number).space;
+            if let Some((_, new)) = pairs.iter().find(|(old, _)| old == space) {
+                *space = *new;
             }
         }
         let mut entries: Vec<u32> = self.order.iter().collect();
@@ -413,6 +438,7 @@ impl WriteSet {
         }
     }
 
+    #[inline]
     pub(crate) fn mark(&self) -> WriteMark {
         WriteMark {
             arena: self.arena.end(),
@@ -426,6 +452,9 @@ impl WriteSet {
 
     /// Undoes everything since `mark`.
     pub(crate) fn rollback(&mut self, mark: WriteMark) {
+        if mark == self.mark() {
+            return;
+        }
         while self.undo.len() > mark.undo {
             self.undo.pop().expect("longer than the mark").restore(&mut self.entries);
         }
@@ -477,11 +506,10 @@ impl WriteSet {
         Value::Row { at: self.arena.push(&[], row), len: row.len() as u32 }
     }
 
+    #[inline]
     fn key(&self, entry: u32) -> (SpaceId, &[u8]) {
         let entry = self.entries.get(entry as usize);
-        let bytes = self.arena.get(entry.key_at, entry.key_len);
-        let (space, key) = bytes.split_at(SPACE_BYTES);
-        (SpaceId(u32::from_be_bytes(space.try_into().expect("four bytes"))), key)
+        (entry.space, self.arena.get(entry.key_at, entry.key_len))
     }
 
     fn head(&self, entry: u32) -> u128 {
@@ -493,6 +521,7 @@ impl WriteSet {
         self.bytes_of(self.entries.get(entry as usize).value)
     }
 
+    #[inline]
     fn bytes_of(&self, value: Value) -> Written<'_> {
         match value {
             Value::Deleted => None,
@@ -503,14 +532,6 @@ impl WriteSet {
     fn compare(&self, entry: u32, space: SpaceId, key: &[u8]) -> Ordering {
         let (entry_space, entry_key) = self.key(entry);
         entry_space.cmp(&space).then_with(|| entry_key.cmp(key))
-    }
-
-    /// Like [`Self::lower_bound`], with a fast path for keys that are written in order.
-    fn place_for(&self, space: SpaceId, key: &[u8]) -> Place {
-        match self.order.last() {
-            Some(last) if self.compare(last, space, key) == Ordering::Less => self.order.end(),
-            _ => self.lower_bound(space, key),
-        }
     }
 
     fn lower_bound(&self, space: SpaceId, key: &[u8]) -> Place {

@@ -15,14 +15,23 @@ use cairn_base::SpaceId;
 /// Maximum number of entries in a chunk.
 const CHUNK: usize = 512;
 
+/// Up to this many entries, comparing all prefixes is faster than a binary search.
+const SCANNED_MAX: usize = 8;
+
 /// Returns the space and the first 12 bytes of a key as a number. It orders keys unless their prefixes are equal.
+#[inline]
 pub(super) fn head(space: SpaceId, key: &[u8]) -> u128 {
-    let mut bytes = [0; 16];
-    let (of_space, of_key) = bytes.split_at_mut(4);
-    of_space.copy_from_slice(&space.0.to_be_bytes());
-    let len = key.len().min(of_key.len());
-    of_key[..len].copy_from_slice(&key[..len]);
-    u128::from_be_bytes(bytes)
+    // Two overlapping loads cost less than a copy of variable length.
+    let key: &[u8] = &key[..key.len().min(12)];
+    let last: u32 = key.last_chunk().map_or(0, |last| u32::from_be_bytes(*last));
+    let (high, low): (u64, u32) = match (key.first_chunk::<8>(), key.first_chunk::<4>()) {
+        (Some(first), _) => (u64::from_be_bytes(*first), (u64::from(last) << (8 * (12 - key.len()))) as u32),
+        (None, Some(first)) => {
+            ((u64::from(u32::from_be_bytes(*first)) << 32) | (u64::from(last) << (8 * (8 - key.len()))), 0)
+        }
+        (None, None) => (key.iter().zip([56, 48, 40]).map(|(byte, shift)| u64::from(*byte) << shift).sum(), 0),
+    };
+    (u128::from(space.0) << 96) | (u128::from(high) << 32) | u128::from(low)
 }
 
 /// The entry numbers, sorted by key.
@@ -49,23 +58,38 @@ pub(super) struct Place {
 impl Order {
     /// Returns the position of the first entry that is not less than the search key, whose prefix is `head`. `compare`
     /// compares an entry with the search key.
+    #[inline]
     pub(super) fn lower_bound(&self, head: u128, compare: impl Fn(u32) -> Ordering) -> Place {
         let before = |own: u128, entry: Option<&u32>| {
             own < head || (own == head && entry.is_none_or(|entry| compare(*entry) == Ordering::Less))
         };
-        let chunk = first_not(self.lasts.len(), |chunk| before(self.lasts[chunk], self.chunks[chunk].entries.last()));
-        let slot = self.chunks.get(chunk).map_or(0, |Chunk { heads, entries }| {
-            first_not(heads.len(), |slot| before(heads[slot], entries.get(slot)))
-        });
-        Place { chunk, slot }
+        let chunk: usize = match self.lasts.len() {
+            1 => 0,
+            len => first_not(len, |chunk| before(self.lasts[chunk], self.chunks[chunk].entries.last())),
+        };
+        let Some(Chunk { heads, entries }) = self.chunks.get(chunk) else { return self.end() };
+        let slot: usize = first_not(heads.len(), |slot| before(heads[slot], entries.get(slot)));
+        if slot < heads.len() { Place { chunk, slot } } else { self.end() }
     }
 
-    /// Returns the last entry in key order.
-    pub(super) fn last(&self) -> Option<u32> {
-        self.chunks.last()?.entries.last().copied()
+    /// Returns whether a quick test shows that no key has this prefix.
+    #[inline]
+    pub(super) fn lacks_head(&self, head: u128) -> bool {
+        match &self.chunks[..] {
+            [only] if only.heads.len() <= SCANNED_MAX => only.heads.iter().all(|own| *own != head),
+            _ => self.lasts.last().is_none_or(|last| *last < head),
+        }
+    }
+
+    /// Returns the last entry in key order, after its prefix.
+    #[inline]
+    pub(super) fn last(&self) -> Option<(u128, u32)> {
+        let chunk: &Chunk = self.chunks.last()?;
+        Some((*chunk.heads.last()?, *chunk.entries.last()?))
     }
 
     /// Returns the position after the last entry.
+    #[inline]
     pub(super) fn end(&self) -> Place {
         Place { chunk: self.chunks.len(), slot: 0 }
     }
@@ -83,7 +107,19 @@ impl Order {
     }
 
     /// Inserts `entry`, whose key has the prefix `head`, at `place`, which came from [`Self::lower_bound`].
+    #[inline]
     pub(super) fn insert(&mut self, place: Place, head: u128, entry: u32) {
+        match (place == self.end(), self.chunks.last_mut().zip(self.lasts.last_mut())) {
+            (true, Some((chunk, last))) if chunk.entries.len() < CHUNK => {
+                chunk.heads.push(head);
+                chunk.entries.push(entry);
+                *last = head;
+            }
+            _ => self.insert_anywhere(place, head, entry),
+        }
+    }
+
+    fn insert_anywhere(&mut self, place: Place, head: u128, entry: u32) {
         let Place { mut chunk, mut slot } = place;
         if chunk == self.chunks.len() {
             // When appending, start a new chunk instead of splitting the last one.
@@ -171,6 +207,7 @@ impl Order {
 }
 
 /// Returns the first index below `len` for which `before` is false, by binary search.
+#[inline]
 fn first_not(len: usize, before: impl Fn(usize) -> bool) -> usize {
     let (mut from, mut upto) = (0, len);
     while from < upto {

@@ -99,3 +99,13 @@ fn appending_in_order_fills_chunks() {
     let all = writes.scan(SPACES[0], KeyRange::ALL, Direction::Forward).count();
     assert_eq!(all, 100_000);
 }
+
+#[test]
+fn a_head_is_the_space_and_the_padded_start_of_the_key() {
+    let key: Vec<u8> = (0xf0..=0xff).collect();
+    for len in 0..key.len() {
+        let mut expected: Vec<u8> = [&300u32.to_be_bytes()[..], &key[..len]].concat();
+        expected.resize(16, 0);
+        assert_eq!(head(SpaceId(300), &key[..len]).to_be_bytes()[..], expected[..], "{len} bytes");
+    }
+}

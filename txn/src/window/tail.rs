@@ -1,0 +1,135 @@
+//! The newest small records of the window, with a hash index from a key to its place in them.
+//!
+//! ```text
+//!   heads  [ . 7:1 . . 6:0 . ]                    the newest key in each slot, as run number and position
+//!              |
+//!   runs   5 [ a  k ]   6 [ b ]   7 [ c  k ]      each key links to the previous one in its slot
+//!                 ^-----------------------'
+//! ```
+//! A link to a run that has left ends its chain, so removing a run does not touch the index. Links only point back in
+//! time, so publishing a run changes nothing but the heads.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use cairn_base::limits::MIB;
+use cairn_base::{SpaceId, Timestamp};
+
+use crate::bounds::key_hash;
+use crate::run::{Run, Visible};
+
+/// The limits of a full tail. A range search visits every run, and a run retains its rows.
+const RUNS_MAX: usize = 64;
+pub(super) const KEYS_MAX: usize = 16_384;
+const BYTES_MAX: usize = 8 * MIB;
+
+/// The heads take 32 KiB, the size of an L1 cache.
+const SLOTS: usize = 4_096;
+
+const POSITION_BITS: u32 = KEYS_MAX.ilog2();
+
+/// A run's number, followed by a key's position in it. Run 0 does not exist.
+type Link = u64;
+
+#[derive(Debug)]
+pub(super) struct Tail {
+    heads: Box<[Link; SLOTS]>,
+    runs: VecDeque<LinkedRun>,
+    /// The number of the oldest run.
+    first: u64,
+    keys: usize,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+struct LinkedRun {
+    run: Arc<Run>,
+    /// The [`space_bit`] of each space that it writes.
+    spaces: u64,
+    /// For each key, the previous one in its slot.
+    previous: Vec<Link>,
+}
+
+impl Tail {
+    pub(super) fn new() -> Self {
+        Self { heads: Box::new([0; SLOTS]), runs: VecDeque::new(), first: 1, keys: 0, bytes: 0 }
+    }
+
+    pub(super) fn push(&mut self, run: Arc<Run>) {
+        assert!(run.len() < KEYS_MAX, "a position fits into a link");
+        let (first_link, mut spaces): (Link, u64) = ((self.first + self.runs.len() as u64) << POSITION_BITS, 0);
+        let link = |(position, (space, key)): (usize, (SpaceId, &[u8]))| {
+            spaces |= space_bit(space);
+            std::mem::replace(&mut self.heads[key_hash(space, key) as usize % SLOTS], first_link + position as u64)
+        };
+        let previous: Vec<Link> = run.keys().enumerate().map(link).collect();
+        self.keys += run.len();
+        self.bytes += run.record.bytes.len();
+        self.runs.push_back(LinkedRun { run, spaces, previous });
+    }
+
+    /// Removes the oldest run.
+    pub(super) fn pop(&mut self) -> Option<Arc<Run>> {
+        let run: Arc<Run> = self.runs.pop_front()?.run;
+        self.first += 1;
+        self.keys -= run.len();
+        self.bytes -= run.record.bytes.len();
+        Some(run)
+    }
+
+    #[inline]
+    pub(super) fn oldest(&self) -> Option<&Run> {
+        self.runs.front().map(|linked| linked.run.as_ref())
+    }
+
+    pub(super) fn keys(&self) -> usize {
+        self.keys
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.runs.len() > RUNS_MAX || self.keys > KEYS_MAX || self.bytes > BYTES_MAX
+    }
+
+    pub(super) fn is_half_full(&self) -> bool {
+        self.runs.len() > RUNS_MAX / 2 || self.keys > KEYS_MAX / 2 || self.bytes > BYTES_MAX / 2
+    }
+
+    /// Returns the newest version of a key that was committed after `since` and up to `upto`.
+    #[inline]
+    pub(super) fn find(
+        &self,
+        space: SpaceId,
+        key: &[u8],
+        hash: u64,
+        since: Timestamp,
+        upto: Timestamp,
+    ) -> Option<Visible<'_>> {
+        let mut link: Link = self.heads[hash as usize % SLOTS];
+        loop {
+            let LinkedRun { run, previous, .. } = &self.runs[(link >> POSITION_BITS).checked_sub(self.first)? as usize];
+            let position: usize = link as usize % KEYS_MAX;
+            if run.record.at <= since {
+                return None;
+            }
+            if run.record.at <= upto && run.key(position) == (space, key) {
+                return Some(run.version(position));
+            }
+            link = previous[position];
+        }
+    }
+
+    pub(super) fn runs(&self) -> impl Iterator<Item = &Run> {
+        self.runs.iter().map(|linked| linked.run.as_ref())
+    }
+
+    /// Iterates over the runs after `since` that may write to `space`, newest first.
+    #[inline]
+    pub(super) fn runs_after(&self, space: SpaceId, since: Timestamp) -> impl Iterator<Item = &Run> {
+        let recent = self.runs.iter().rev().take_while(move |linked| linked.run.record.at > since);
+        recent.filter(move |linked| linked.spaces & space_bit(space) != 0).map(|linked| linked.run.as_ref())
+    }
+}
+
+fn space_bit(space: SpaceId) -> u64 {
+    1 << (space.0 % u64::BITS)
+}
