@@ -21,6 +21,11 @@ impl CallLog {
         self.calls.clear();
     }
 
+    #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.calls.is_empty()
+    }
+
     pub(crate) fn rewound(self) -> Self {
         Self { position: 0, ..self }
     }

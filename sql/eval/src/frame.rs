@@ -53,7 +53,9 @@ pub struct SubqueryResults {
     results: Vec<Option<SubqueryResult>>,
     /// The subquery whose missing result stopped the last evaluation.
     request: Cell<Option<usize>>,
-    pub(crate) log: RefCell<Option<CallLog>>,
+    log: RefCell<CallLog>,
+    /// Whether `log` is in use.
+    pub(crate) is_logging: Cell<bool>,
     pub(crate) hash_cache: HashCache,
 }
 
@@ -73,10 +75,19 @@ impl SubqueryResults {
     }
 
     /// Runs `evaluate`, which replays the calls in `log` and adds its new calls to it.
+    #[inline]
     pub fn with_log<T>(&self, log: &mut CallLog, evaluate: impl FnOnce() -> T) -> T {
-        self.log.replace(Some(std::mem::take(log).rewound()));
+        // Most evaluations begin and end with an empty log, which need not be moved.
+        if !log.is_empty() {
+            self.log.replace(std::mem::take(log).rewound());
+        }
+        let was_logging: bool = self.is_logging.replace(true);
+        debug_assert!(!was_logging, "the calls of a nested evaluation would enter the outer log");
         let result = evaluate();
-        *log = self.log.take().unwrap_or_default();
+        self.is_logging.set(false);
+        if !self.log.borrow().is_empty() {
+            *log = self.log.take();
+        }
         result
     }
 }
@@ -146,13 +157,13 @@ impl<'a, R: RowSource> Frame<'a, R> {
         site: &T,
         call: impl FnOnce() -> Result<Datum, SqlError>,
     ) -> Result<Datum, SqlError> {
-        let Some(log) = self.subs.map(|subs| &subs.log).filter(|log| log.borrow().is_some()) else { return call() };
+        let Some(log) = self.subs.filter(|subs| subs.is_logging.get()).map(|subs| &subs.log) else { return call() };
         let site = std::ptr::from_ref(site).addr();
-        if let Some(result) = log.borrow_mut().as_mut().and_then(|log| log.replay(site)) {
+        if let Some(result) = log.borrow_mut().replay(site) {
             return Ok(result);
         }
         let result = call()?;
-        log.borrow_mut().iter_mut().for_each(|log| log.record(site, result.clone()));
+        log.borrow_mut().record(site, result.clone());
         Ok(result)
     }
 

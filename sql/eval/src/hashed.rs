@@ -75,7 +75,7 @@ impl HashedIn {
         }
         let Some(entry) = frame.subs.map(|subs| subs.hash_cache.entry(self)) else { return self.linear.eval(frame) };
         // All attempts at a logged evaluation must take the same path.
-        if entry.rows.get() < LINEAR_ROWS && frame.subs.is_some_and(|subs| subs.log.borrow().is_none()) {
+        if entry.rows.get() < LINEAR_ROWS && frame.subs.is_some_and(|subs| !subs.is_logging.get()) {
             entry.rows.set(entry.rows.get() + 1);
             return self.linear.eval(frame);
         }

@@ -90,6 +90,7 @@ impl Scratch {
     }
 
     /// Discards the suspended statement. Call this before a new statement and before a restart.
+    #[inline]
     pub fn discard_progress(&mut self) {
         self.execution = None;
     }
@@ -100,12 +101,15 @@ impl Scratch {
     /// Clears the buffers and releases excess capacity.
     pub(crate) fn reset(&mut self) {
         let WriteBuffers { key, old, new, entry, new_entry, found, values, changes, .. } = &mut self.write;
-        [key, old, new, entry, new_entry, found].into_iter().for_each(reset);
+        for buffer in [key, old, new, entry, new_entry, found] {
+            reset(buffer);
+        }
         values.clear();
         changes.clear();
     }
 }
 
+#[inline]
 fn reset(buffer: &mut Vec<u8>) {
     buffer.clear();
     buffer.shrink_to(Scratch::KEEP_BYTES);

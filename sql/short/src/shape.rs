@@ -356,9 +356,16 @@ fn primary_part(table: &Table, column: usize) -> KeyPart {
 fn encode(parts: &[KeyPart], row: &Source<'_>, out: &mut Vec<u8>) -> Result<bool, SqlError> {
     let mut has_null = false;
     for part in parts {
-        let value = row.column(part.column)?;
+        let decoded: Datum;
+        let value: &Datum = match row {
+            Source::Values(values) => &values[part.column],
+            _ => {
+                decoded = row.column(part.column)?;
+                &decoded
+            }
+        };
         has_null |= value.is_null();
-        part.encoding.encode(&value, &mut KeyWriter::new(out))?;
+        part.encoding.encode(value, &mut KeyWriter::new(out))?;
     }
     Ok(has_null)
 }

@@ -182,3 +182,30 @@ fn an_unordered_select_into_locks_one_row_of_a_sharded_table() {
         assert_eq!(other.ok(&format!("select id from job limit {limit} for update skip locked")).rows.len(), rows);
     }
 }
+
+/// The write reuses the rows of its scan, unless the snapshot has advanced since they were read.
+#[test]
+fn a_write_that_waited_keeps_the_changes_to_columns_that_it_does_not_read() {
+    let server = Server::start(&[]);
+    let (mut other, mut client, mut observer) = (server.connect(), server.connect(), server.connect());
+    client.ok("create table t (id int primary key, a int, b int); create index on t (b)");
+    for level in ["read committed", "serializable"] {
+        client.ok(&format!("set default_transaction_isolation = '{level}'"));
+        for (write, expected) in [
+            ("update t set a = a + 1 where id < 9", "1:1:0 2:1:7 3:1:7 4:1:0"),
+            ("update t set a = n from generate_series(2, 4) n where id = n", "1:0:0 2:2:7 3:3:7 4:4:0"),
+            ("delete from t where id between 2 and 4", "1:0:0"),
+        ] {
+            client.ok("delete from t; insert into t select n, 0, 0 from generate_series(1, 4) n");
+            other.ok("begin; update t set b = 7 where id in (2, 3)");
+            client.ask(write);
+            observer.until_one_waits(30);
+            other.ok("commit");
+            assert_eq!(client.outcome(), "ok", "{level}: {write}");
+            let rows = client.ok("select string_agg(concat_ws(':', id, a, b), ' ' order by id) from t");
+            assert_eq!(rows.value(), expected, "{level}: {write}");
+            let indexed = client.ok("select count(*) from t where b = 7");
+            assert_eq!(indexed.value(), expected.matches(":7").count().to_string(), "{level}: {write}");
+        }
+    }
+}

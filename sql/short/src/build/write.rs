@@ -49,7 +49,7 @@ struct Draft<'s> {
 impl Builder<'_> {
     /// Builds a write. Its row is that of RETURNING. Also returns the row query, if the core does not find the rows.
     pub(super) fn write(&mut self, statement: &Statement, rows: Rows) -> Planned<(Stream, Option<Query>)> {
-        let aliases = self.aliases.len();
+        let (aliases, registers) = (self.aliases.len(), self.registers.len());
         let remote = self.remote_target(statement)?;
         match statement {
             Statement::Update(update) => self.changed_tables.push(update.table.oid),
@@ -89,6 +89,12 @@ impl Builder<'_> {
         if conflict.is_some() {
             explain = explain.with_text("Conflict Resolution");
         }
+        let is_plain: bool = remote.is_none() && !table.is_append_relation() && conflict.is_none();
+        let is_scanned: bool = is_plain && row_query.is_none() && !matches!(statement, Statement::Insert(_));
+        // The policies and RETURNING give the relation other registers.
+        let scanned: Option<RegisterId> = self.relations.get(&rel).copied().filter(|_| is_scanned);
+        // The scan, the projection and the target have one register each. A join or a fallback would have more.
+        let is_direct: bool = merge.is_none() && self.registers.len() == registers + 3;
         let policies = self.policy_checks(checks, rel)?;
         let routing = table.is_append_relation().then(|| self.routing(statement, table, (rel, checks)));
         let checks = if routing.is_some() { Vec::new() } else { compile_checks(checks, rel)? };
@@ -98,6 +104,9 @@ impl Builder<'_> {
             policies,
             input: input.output(),
             target,
+            is_target_read: !is_plain || !returning.is_empty(),
+            scanned,
+            is_direct,
             actions,
             merge,
             conflict,

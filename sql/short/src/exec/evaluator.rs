@@ -93,6 +93,8 @@ impl Evaluator {
         for at in range.start + self.values.len()..range.end {
             if let Code::Column { source, column } | Code::TextColumn { source, column } = self.expressions[at].code {
                 cx.state.registers[usize::from(source)].push_column(usize::from(column), &mut self.values)?;
+            } else if let Code::Const(value) = &self.expressions[at].code {
+                self.values.push(value.clone());
             } else {
                 let value = self.value(at, cx)?;
                 self.values.push(value);

@@ -110,13 +110,17 @@ impl Operator for FunctionScan {
             let start = output.len();
             match set {
                 Set::Rows(rows) => output.extend(rows.next().into_iter().flatten()),
-                Set::Series(series) => output.extend(series.next(context)?),
+                Set::Series(series) => series.next(context)?.into_iter().for_each(|value| output.push(value)),
             }
             has_row |= output.len() > start;
-            output.resize(start + call.width, Datum::Null);
+            if output.len() != start + call.width {
+                output.resize(start + call.width, Datum::Null);
+            }
         }
         self.number += 1;
-        output.extend(self.plan.ordinality.then_some(Datum::Int8(self.number)));
+        if self.plan.ordinality {
+            output.push(Datum::Int8(self.number));
+        }
         Ok(has_row)
     }
 

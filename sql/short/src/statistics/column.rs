@@ -61,6 +61,7 @@ pub(crate) struct Selection {
 /// Collects the values of a column.
 pub(super) struct ColumnBuilder {
     ty: TypeId,
+    is_comparable: bool,
     kept: Vec<(Datum, usize)>,
     ranks: Vec<u16>,
     bytes: usize,
@@ -93,7 +94,9 @@ impl Selection {
 
 impl ColumnBuilder {
     pub(super) fn new(ty: TypeId) -> Self {
-        Self { ty, kept: Vec::new(), ranks: Vec::new(), bytes: 0 }
+        // Comparing documents means parsing them.
+        let is_comparable: bool = is_indexable(ty) && ty != TypeId::JSONB;
+        Self { ty, is_comparable, kept: Vec::new(), ranks: Vec::new(), bytes: 0 }
     }
 
     /// Adds the value of the next row, or `None` if it could not be computed.
@@ -106,14 +109,13 @@ impl ColumnBuilder {
             other => footprint::of(other),
         };
         self.bytes += bytes;
-        // Comparing documents means parsing them.
-        if bytes <= VALUE_BYTES_MAX && is_indexable(self.ty) && self.ty != TypeId::JSONB {
+        if bytes <= VALUE_BYTES_MAX && self.is_comparable {
             self.kept.push((value, self.ranks.len() - 1));
         }
     }
 
     pub(super) fn finish(self, table_rows: f64) -> ColumnSample {
-        let Self { ty, mut kept, mut ranks, bytes } = self;
+        let Self { ty, mut kept, mut ranks, bytes, .. } = self;
         kept.sort_by(|a, b| compare(ty, &a.0, &b.0));
         let (mut values, mut before, mut counts) = (Vec::new(), vec![0u16], Vec::new());
         for run in kept.chunk_by(|a, b| a.0.same(ty, &b.0)) {

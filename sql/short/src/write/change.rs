@@ -5,13 +5,15 @@ use std::sync::Arc;
 use cairn_sql_catalog::cumulative::RelationCounter;
 use cairn_sql_catalog::trigger::Event;
 use cairn_sql_types::Datum;
-use cairn_txn::LockMode;
+use cairn_txn::{LockMode, Timestamp};
 
+use super::operator::Action;
 use super::remote::{self, RemoteRow};
 use super::row_writer::RowWriter;
 use super::rows::Writer;
 use super::triggers::{Timing, live_part, live_values};
 use crate::api::Stop;
+use crate::eval::Source;
 use crate::exec::Context;
 use crate::exec::lock::{check_unchanged, read_in_view};
 use crate::plan::lock_for;
@@ -84,6 +86,21 @@ impl Change {
         Self { remote: Some(Box::new(old)), ..self }
     }
 
+    /// Makes it the change of a further row of the target table. The caller fills the key and the values.
+    #[inline]
+    pub(super) fn reset(&mut self, action: &Action, origin: Origin) {
+        self.key.clear();
+        match action.event {
+            Event::Update => self.values.get_or_insert_default().clear(),
+            _ => self.values = None,
+        }
+        if !Arc::ptr_eq(&self.assigned, &action.columns) {
+            self.assigned = action.columns.clone();
+        }
+        (self.lock, self.origin, self.stage, self.is_checked) = (action.lock, origin, Stage::Start, false);
+        (self.moved_to, self.remote) = (None, None);
+    }
+
     /// Turns an update into the deletion that moves its row to another partition.
     pub(super) fn become_move(&mut self, new: Vec<Datum>) {
         (self.values, self.lock, self.stage, self.moved_to) = (None, LockMode::Update, Stage::Start, Some(new));
@@ -113,9 +130,27 @@ impl Change {
 
     /// Locks the row and reads it into the buffers. Returns `false` if it no longer exists.
     pub(super) fn lock_and_read(&self, writer: &mut Writer<'_>, buffers: &mut WriteBuffers) -> Result<bool, Stop> {
+        self.lock_and_refresh(None, writer, buffers)
+    }
+
+    /// Like [`Self::lock_and_read`], if `buffers.old` may already have the row as of the snapshot `read_at`.
+    #[inline]
+    fn lock_and_refresh(
+        &self,
+        read_at: Option<Timestamp>,
+        writer: &mut Writer<'_>,
+        buffers: &mut WriteBuffers,
+    ) -> Result<bool, Stop> {
         let space = writer.shape(self.table).table.space;
         writer.lock_row(space, &self.key, self.lock)?;
-        buffers.key.clone_from(&self.key);
+        buffers.key.clear();
+        buffers.key.extend_from_slice(&self.key);
+        // This test must follow the lock, which advances the snapshot if other columns of the row have changed.
+        if read_at == Some(writer.txn.snapshot()) {
+            // The scan has recorded only the columns that it needs, but the write depends on the whole row.
+            writer.txn.record_read(space, &self.key, None);
+            return Ok(true);
+        }
         buffers.old.clear();
         Ok(match self.origin {
             Origin::Action => writer.shard.get_locked(writer.txn, space, &self.key, &mut buffers.old)?,
@@ -140,8 +175,9 @@ impl RowWriter {
         if let Some(old) = &change.remote {
             return self.change_remote(change, &old.values, cx).map(|()| true);
         }
+        let read_at: Option<Timestamp> = self.copy_scanned_row(change, cx);
         let is_found = self.step(cx, |plan, writer, buffers| {
-            if !change.lock_and_read(writer, buffers)? {
+            if !change.lock_and_refresh(read_at, writer, buffers)? {
                 return Ok(false);
             }
             let checks =
@@ -162,8 +198,10 @@ impl RowWriter {
         let counter = if change.values.is_some() { RelationCounter::Updated } else { RelationCounter::Deleted };
         shape.counters(cx.exec).table.add(counter, 1);
         if change.origin != Origin::Action {
-            let row = if change.values.is_some() { &buffers.new } else { &buffers.old };
-            cx.state.registers[self.plan.target].set_stored(&buffers.key, row);
+            if self.plan.is_target_read {
+                let row = if change.values.is_some() { &buffers.new } else { &buffers.old };
+                cx.state.registers[self.plan.target].set_stored(&buffers.key, row);
+            }
             // A partition may have received a trigger since the statement was planned.
             if cx.plan.may_nest || self.plan.schema.tables[change.table].fires_triggers {
                 cx.state.changed.insert((shape.table.space, std::mem::take(&mut change.key)));
@@ -178,7 +216,26 @@ impl RowWriter {
         Ok(true)
     }
 
+    /// Copies the row of an [unmodified](Self::is_unmodified) change to the buffers, if the scan that found it still has
+    /// it. Returns the oldest snapshot at which the scan may have read it.
+    #[inline]
+    fn copy_scanned_row(&self, change: &Change, cx: &mut Context<'_, '_>) -> Option<Timestamp> {
+        let Source::Row { key, row, .. } = cx.state.registers[self.plan.scanned?].source() else { return None };
+        // A referential action writes other rows, and a join or a sort may have moved the scan on.
+        if change.origin == Origin::Action || key != change.key || cx.exec.txn.is_ahead_of(&cx.state.view) {
+            return None;
+        }
+        // A bulk load removes rows from the write set, which then cannot tell whether this one is modified.
+        if !cx.exec.txn.bulk_loaded_spaces().is_empty() {
+            return None;
+        }
+        cx.exec.scratch.write.old.clear();
+        cx.exec.scratch.write.old.extend_from_slice(row);
+        self.input_snapshot
+    }
+
     /// Fires the BEFORE ROW triggers, if there are any. Returns `false` if the row is skipped.
+    #[inline]
     pub(super) fn fire_before_change(&mut self, change: &mut Change, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
         let timing = Timing::before_row(change.event(), &change.assigned);
         if matches!(change.stage, Stage::Apply)
@@ -186,6 +243,10 @@ impl RowWriter {
         {
             return Ok(true);
         }
+        self.fire_before_row(change, cx)
+    }
+
+    fn fire_before_row(&mut self, change: &mut Change, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
         let shape = self.plan.schema.tables[change.table].shape.clone();
         if matches!(change.stage, Stage::Start) {
             if !self.is_unmodified(change, cx)?
@@ -225,7 +286,16 @@ impl RowWriter {
 
     /// Returns whether the row is still as the statement found it. As in PostgreSQL, a row that the statement itself has
     /// changed is skipped, and one that its functions or triggers have changed is an error.
+    #[inline]
     fn is_unmodified(&self, change: &mut Change, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
+        let (space, txn, view) =
+            (self.plan.schema.tables[change.table].shape.table.space, &cx.exec.txn, &cx.state.view);
+        let is_current =
+            change.remote.is_none() && !txn.is_ahead_of(view) && !txn.has_written_since(view, space, &change.key);
+        if is_current { Ok(true) } else { self.check_modified(change, cx) }
+    }
+
+    fn check_modified(&self, change: &mut Change, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
         let (space, view) = (self.plan.schema.tables[change.table].shape.table.space, cx.state.view);
         if let Some(old) = &mut change.remote {
             let is_scanned = matches!(change.origin, Origin::Scan | Origin::Merge);

@@ -38,6 +38,7 @@ pub(super) fn member_key(row: &[Datum]) -> MemberKey {
 }
 
 /// Looks for a row that conflicts with the proposed one. `view` is the view at the start of the statement.
+#[inline]
 pub(super) fn find_conflict(
     plan: &WritePlan,
     view: ReadView,

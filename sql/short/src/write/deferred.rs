@@ -12,7 +12,7 @@ use std::ops::Bound;
 
 use cairn_sql_catalog::Catalog;
 use cairn_sql_types::{Datum, SqlError};
-use cairn_txn::{Direction, KeyRange};
+use cairn_txn::{Blocks, Direction, KeyRange};
 
 use super::references::{same, values_of};
 use super::rows::Writer;
@@ -71,11 +71,7 @@ impl DueCheck {
 
     /// Checks the next batch of writes. After a [`Stop`] other than an error, the step can be repeated.
     pub fn step(&mut self, context: &mut ExecContext<'_>) -> Result<Step, Stop> {
-        let mut buffers = std::mem::take(&mut context.scratch.write);
-        let result = self.look(context, &mut buffers);
-        context.scratch.write = buffers;
-        let last = result?;
-        self.last = last;
+        self.last = self.look(context)?;
         if self.last.is_some() {
             return Ok(Step::More);
         }
@@ -89,8 +85,10 @@ impl DueCheck {
     }
 
     /// Checks one batch, and returns its last key if more writes may follow.
-    fn look(&self, context: &mut ExecContext<'_>, buffers: &mut WriteBuffers) -> Result<Option<Vec<u8>>, Stop> {
-        let writer = &mut Writer::new(context, &self.schema);
+    fn look(&self, context: &mut ExecContext<'_>) -> Result<Option<Vec<u8>>, Stop> {
+        let mut events = Blocks::default();
+        let (mut writer, buffers) = Writer::new(context, &self.schema, &mut events);
+        let writer: &mut Writer<'_> = &mut writer;
         let writes = self.writes(writer)?;
         for (key, row) in &writes {
             match (self.phase, row) {

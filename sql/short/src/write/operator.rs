@@ -16,8 +16,9 @@ use super::routing::{Routed, Router, RoutingPlan};
 use super::row_writer::RowWriter;
 use super::triggers::ViewRow;
 use crate::api::Stop;
+use crate::eval::Source;
 use crate::exec::evaluator::{Evaluator, Expressions};
-use crate::exec::register::RegisterId;
+use crate::exec::register::{Register, RegisterId};
 use crate::exec::{Context, Node, Operator};
 use crate::plan::{Check, WriteSchema};
 use crate::shape::IndexRef;
@@ -31,6 +32,12 @@ pub(crate) struct WritePlan {
     pub(crate) input: RegisterId,
     /// Receives the written row, or the deleted one.
     pub(crate) target: RegisterId,
+    /// Whether anything reads `target`.
+    pub(crate) is_target_read: bool,
+    /// The register into which the input scans the target table, if it does.
+    pub(crate) scanned: Option<RegisterId>,
+    /// Whether each input row is computed directly from the row in `scanned`, which therefore has its key.
+    pub(crate) is_direct: bool,
     /// The only action, or one for each WHEN clause of MERGE.
     pub(crate) actions: Vec<Action>,
     /// For MERGE, receives the fields of the input's last column: a record with the clause's position and its inputs.
@@ -89,6 +96,9 @@ pub(crate) struct Write {
     /// The Redis members that ON CONFLICT DO UPDATE has written.
     written_members: BTreeSet<MemberKey>,
     step: Step,
+    /// The row that is being inserted, or the change that is being made. All rows reuse their memory.
+    row: Vec<Datum>,
+    change: Option<Change>,
 }
 
 /// The next step for the current row.
@@ -101,16 +111,16 @@ enum Step {
     /// Evaluating the values of this action.
     Evaluate(usize),
     /// Finding the partition of a new row.
-    Route(Vec<Datum>),
-    BeforeInsert(Vec<Datum>),
-    CheckPolicies(Vec<Datum>),
-    Insert(Vec<Datum>),
+    Route,
+    BeforeInsert,
+    CheckPolicies,
+    Insert,
     /// Testing the WHERE clause of DO UPDATE.
     Conflict,
-    Change(Change),
+    Change,
     /// Looking for the Redis member with which a proposed row conflicts.
-    FindMember(Vec<Datum>),
-    Instead(ViewRow),
+    FindMember,
+    Instead(Box<ViewRow>),
     /// Storing a written remote row, if it must not wait for the others.
     Store,
     /// Sending proposed rows to the shards.
@@ -128,6 +138,8 @@ impl Write {
             router: Router::new(&plan),
             written_members: BTreeSet::new(),
             step: if plan.remote.is_some() { Step::Begin } else { Step::Start(0) },
+            row: Vec::new(),
+            change: None,
             plan: plan.clone(),
         })
     }
@@ -143,6 +155,7 @@ impl WritePlan {
     }
 
     /// Returns the action for the input row, or `None` if MERGE leaves it alone.
+    #[inline]
     fn select_action(&self, cx: &mut Context<'_, '_>) -> Result<Option<usize>, SqlError> {
         let Some(inputs) = self.merge else { return Ok(Some(0)) };
         let Some(Datum::Record(fields)) = cx.register(self.input).values().last().cloned() else { return Ok(None) };
@@ -153,48 +166,96 @@ impl WritePlan {
         Ok(self.actions.iter().position(|action| action.clause == *clause as usize))
     }
 
-    /// Returns the step that applies an action with these values.
-    fn begin(&self, action: &Action, values: &mut Vec<Datum>, cx: &Context<'_, '_>) -> Result<Step, SqlError> {
-        let (shape, values) = (&self.schema.tables[0].shape, action.columns.iter().copied().zip(values.drain(..)));
-        if shape.table.has_instead_triggers() {
-            let (event, width) = (action.event, shape.table.columns.len());
-            let found = if self.conflict.is_some() { self.target } else { self.input };
-            let old = (event != Event::Insert).then(|| cx.state.registers[found].values()[..width].to_vec());
-            let mut new = (event != Event::Delete).then(|| old.clone().unwrap_or_else(|| vec![Datum::Null; width]));
-            if let Some(new) = &mut new {
-                values.for_each(|(column, value)| new[column] = value);
-            }
-            if event == Event::Insert && self.is_on_members() {
-                return Ok(Step::FindMember(new.unwrap_or_default()));
-            }
-            return Ok(Step::Instead(ViewRow { event, old, new, has_fired: false }));
+    /// Returns the step that gives an action's values to the INSTEAD OF triggers of a view.
+    fn begin_on_view(
+        &self,
+        action: &Action,
+        values: &mut Vec<Datum>,
+        row: &mut Vec<Datum>,
+        cx: &Context<'_, '_>,
+    ) -> Step {
+        let (event, width) = (action.event, self.schema.tables[0].shape.table.columns.len());
+        let found = if self.conflict.is_some() { self.target } else { self.input };
+        let old = (event != Event::Insert).then(|| cx.state.registers[found].values()[..width].to_vec());
+        let mut new = (event != Event::Delete).then(|| old.clone().unwrap_or_else(|| vec![Datum::Null; width]));
+        let values = action.columns.iter().zip(values.drain(..));
+        if let Some(new) = &mut new {
+            values.for_each(|(column, value)| new[*column] = value);
         }
-        if action.event == Event::Insert {
-            let mut row = vec![Datum::Null; shape.table.columns.len()];
-            values.for_each(|(column, value)| row[column] = value);
-            return Ok(if self.routing.is_some() { Step::Route(row) } else { Step::BeforeInsert(row) });
+        if event == Event::Insert && self.is_on_members() {
+            *row = new.unwrap_or_default();
+            return Step::FindMember;
         }
-        let mut key = Vec::new();
-        match cx.state.registers[self.target].source().key().filter(|_| self.conflict.is_some()) {
-            Some(conflicting) => key.extend_from_slice(conflicting),
-            None if self.conflict.is_some() && self.remote.is_some() => {}
-            None => encode_given(shape, cx.state.registers[self.input].values(), &mut key)?,
+        Step::Instead(Box::new(ViewRow { event, old, new, has_fired: false }))
+    }
+
+    /// Moves an action's values into `row`, and returns the first step of its insertion.
+    #[inline]
+    fn begin_insert(&self, action: &Action, values: &mut Vec<Datum>, row: &mut Vec<Datum>) -> Step {
+        let (target, width) = (&self.schema.tables[0], self.schema.tables[0].shape.table.columns.len());
+        row.clear();
+        if action.columns.iter().copied().eq(0..width) {
+            std::mem::swap(row, values);
+        } else {
+            row.resize_with(width, || Datum::Null);
+            action.columns.iter().zip(values.drain(..)).for_each(|(column, value)| row[*column] = value);
         }
+        match self.routing {
+            Some(_) => Step::Route,
+            None if target.fires_triggers || self.policies.is_some() => Step::BeforeInsert,
+            None => Step::Insert,
+        }
+    }
+
+    /// Makes `change` that of the input row, and moves an action's values into it.
+    #[inline]
+    fn begin_change<'c>(
+        &self,
+        action: &Action,
+        values: &mut Vec<Datum>,
+        change: &'c mut Option<Change>,
+        cx: &Context<'_, '_>,
+    ) -> Result<&'c mut Change, SqlError> {
         let origin = match (&self.conflict, self.merge) {
             (Some(_), _) => Origin::Conflict,
             (None, Some(_)) => Origin::Merge,
             (None, None) => Origin::Scan,
         };
-        let changes = (action.event == Event::Update).then(|| values.collect());
-        let change = Change::new(0, key, changes, (&action.columns, action.lock), origin);
-        let Some(remote) = &self.remote else { return Ok(Step::Change(change)) };
-        Ok(Step::Change(change.of_remote(match origin {
-            Origin::Conflict => RemoteRow::new(cx.state.registers[self.target].values().to_vec(), cx),
-            _ => remote.old_row(&shape.table, cx.state.registers[self.input].values()),
-        })))
+        let change =
+            change.get_or_insert_with(|| Change::new(0, Vec::new(), None, (&action.columns, action.lock), origin));
+        change.reset(action, origin);
+        if let Some(changes) = &mut change.values {
+            changes.extend(action.columns.iter().copied().zip(values.drain(..)));
+        }
+        let (shape, registers) = (&self.schema.tables[0].shape, &cx.state.registers);
+        match self.conflict.as_ref().map(|_| registers[self.target].source()) {
+            Some(Source::Row { key, .. }) => change.key.extend_from_slice(key),
+            Some(_) if self.remote.is_some() => {}
+            _ => self.encode_key(registers, &mut change.key)?,
+        }
+        if let Some(remote) = &self.remote {
+            change.remote = Some(Box::new(match origin {
+                Origin::Conflict => RemoteRow::new(registers[self.target].values().to_vec(), cx),
+                _ => remote.old_row(&shape.table, registers[self.input].values()),
+            }));
+        }
+        Ok(change)
+    }
+
+    /// Appends the key of the input's target row.
+    #[inline]
+    fn encode_key(&self, registers: &[Register], out: &mut Vec<u8>) -> Result<(), SqlError> {
+        let encode =
+            |out: &mut Vec<u8>| encode_given(&self.schema.tables[0].shape, registers[self.input].values(), out);
+        let scanned = self.scanned.filter(|_| self.is_direct).map(|scanned| registers[scanned].source());
+        let Some(Source::Row { key, .. }) = scanned else { return encode(out) };
+        debug_assert!(encode(out).is_ok() && std::mem::take(out) == key, "the scan is on the input's row");
+        out.extend_from_slice(key);
+        Ok(())
     }
 
     /// Stores `xmax` for RETURNING, which is zero unless ON CONFLICT updated the row.
+    #[inline]
     pub(super) fn set_xmax(&self, is_update: bool, cx: &mut Context<'_, '_>) {
         if let Some(update) = self.conflict_update() {
             cx.register(update.excluded).values_mut().push(Datum::Oid(is_update.into()));
@@ -208,6 +269,7 @@ impl WritePlan {
 impl Operator for Write {
     fn next(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
         let (plan, Some(writer)) = (&*self.plan, &mut self.writer) else { return Ok(false) };
+        let row: &mut Vec<Datum> = &mut self.row;
         writer.test_conditions(cx)?;
         loop {
             let mut is_written = false;
@@ -221,7 +283,10 @@ impl Operator for Write {
                         writer.fire_before_statement(0, *event, assigned, cx)?;
                         Step::Start(*at + 1)
                     }
-                    None => Step::Fetch,
+                    None => {
+                        writer.input_snapshot = Some(cx.exec.txn.snapshot());
+                        Step::Fetch
+                    }
                 },
                 Step::Fetch if self.input.next(cx)? => plan.select_action(cx)?.map_or(Step::Fetch, Step::Evaluate),
                 Step::Fetch => match Upsert::take(true, cx) {
@@ -234,30 +299,36 @@ impl Operator for Write {
                         let assigned = values.len() - update.old.1;
                         cx.register(update.old.0).values_mut().extend(values.drain(assigned..));
                     }
-                    let mut step = plan.begin(&plan.actions[*action], values, cx)?;
-                    if let Some(router) = &mut self.router {
-                        router.next_row();
-                        if let Step::Change(change) = &mut step {
-                            router.route_change(change, writer, cx)?;
+                    self.router.iter_mut().for_each(|router| router.next_row());
+                    match &plan.actions[*action] {
+                        action if plan.schema.tables[0].shape.table.has_instead_triggers() => {
+                            plan.begin_on_view(action, values, row, cx)
+                        }
+                        action if action.event == Event::Insert => plan.begin_insert(action, values, row),
+                        action => {
+                            let change = plan.begin_change(action, values, &mut self.change, cx)?;
+                            self.router.iter_mut().try_for_each(|router| router.route_change(change, writer, cx))?;
+                            Step::Change
                         }
                     }
-                    step
                 }
-                Step::Route(row) => match &mut self.router {
-                    Some(router) => Step::BeforeInsert(router.route_insert(row, writer, cx)?),
-                    None => Step::BeforeInsert(std::mem::take(row)),
-                },
-                Step::BeforeInsert(row) => match writer.fire_before_insert(row, cx)? {
-                    true if plan.policies.is_some() => Step::CheckPolicies(std::mem::take(row)),
-                    true => Step::Insert(std::mem::take(row)),
+                Step::Route => {
+                    if let Some(router) = &mut self.router {
+                        *row = router.route_insert(row, writer, cx)?;
+                    }
+                    Step::BeforeInsert
+                }
+                Step::BeforeInsert => match writer.fire_before_insert(row, cx)? {
+                    true if plan.policies.is_some() => Step::CheckPolicies,
+                    true => Step::Insert,
                     false => Step::Fetch,
                 },
-                Step::CheckPolicies(row) => {
+                Step::CheckPolicies => {
                     let is_moved = self.router.as_ref().is_some_and(|router| router.is_moving);
                     writer.check_inserted_row(row, is_moved, cx)?;
-                    Step::Insert(std::mem::take(row))
+                    Step::Insert
                 }
-                Step::Insert(row) if plan.remote.is_some() => {
+                Step::Insert if plan.remote.is_some() => {
                     self.router.iter().try_for_each(|router| router.check_triggers_kept(row, cx))?;
                     if plan.conflict.is_some() {
                         Upsert::propose(row, writer, cx)?.map_or(Step::Fetch, Step::Upsert)
@@ -278,7 +349,7 @@ impl Operator for Write {
                     is_written = true;
                     Step::Fetch
                 }
-                Step::Insert(row) => {
+                Step::Insert => {
                     self.router.iter().try_for_each(|router| router.check_triggers_kept(row, cx))?;
                     match (writer.insert(row, cx)?, plan.conflict_update()) {
                         (Outcome::Conflicts, Some(update)) => {
@@ -299,10 +370,10 @@ impl Operator for Write {
                     None => None,
                 }
                 .map_or(Step::Fetch, Step::Evaluate),
-                Step::FindMember(row) => match (writer.find_member(row, cx)?, plan.conflict_update()) {
+                Step::FindMember => match (writer.find_member(row, cx)?, plan.conflict_update()) {
                     (None, _) => {
                         let new = Some(std::mem::take(row));
-                        Step::Instead(ViewRow { event: Event::Insert, old: None, new, has_fired: false })
+                        Step::Instead(Box::new(ViewRow { event: Event::Insert, old: None, new, has_fired: false }))
                     }
                     (Some(_), None) => Step::Fetch,
                     (Some(found), Some(_)) if self.written_members.contains(&member_key(&found)) => {
@@ -322,13 +393,17 @@ impl Operator for Write {
                     }
                     Step::Fetch
                 }
-                Step::Change(change) => {
+                Step::Change => {
+                    let change: &mut Change = self.change.as_mut().expect("the change has begun");
                     let routed = match &mut self.router {
                         Some(router) => router.change(change, writer, cx)?,
                         None => Routed::Done(writer.change(change, cx)?),
                     };
                     match routed {
-                        Routed::Moves(row) => Step::Route(row),
+                        Routed::Moves(moved) => {
+                            *row = moved;
+                            Step::Route
+                        }
                         Routed::Done(true) if plan.remote.is_some() => {
                             plan.set_xmax(true, cx);
                             Step::Store

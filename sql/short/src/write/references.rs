@@ -70,15 +70,25 @@ const CHILDREN_AT_ONCE: usize = 256;
 impl Writer<'_> {
     /// Queues the foreign key checks of an inserted or updated row. `before` is its old version, with whether its
     /// primary key has changed.
+    #[inline]
     pub(super) fn queue_parent_checks(
         &mut self,
         table: usize,
         row: &Source<'_>,
         before: Option<(&Source<'_>, bool)>,
     ) -> Result<(), SqlError> {
-        if self.replica {
+        if self.replica || self.schema.tables[table].parents.is_empty() {
             return Ok(());
         }
+        self.queue_each_parent_check(table, row, before)
+    }
+
+    fn queue_each_parent_check(
+        &mut self,
+        table: usize,
+        row: &Source<'_>,
+        before: Option<(&Source<'_>, bool)>,
+    ) -> Result<(), SqlError> {
         for (parent, reference) in self.schema.tables[table].parents.iter().enumerate() {
             let key = &reference.key;
             let Some(values) = self.referring(table, key, row)? else { continue };
@@ -147,6 +157,7 @@ impl Writer<'_> {
     }
 
     /// Queues the referential actions for a deleted or updated row.
+    #[inline]
     pub(super) fn queue_child_actions(
         &mut self,
         table: usize,

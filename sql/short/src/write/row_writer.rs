@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cairn_sql_catalog::cumulative::RelationCounter;
 use cairn_sql_eval::CallLog;
 use cairn_sql_types::Datum;
-use cairn_txn::Blocks;
+use cairn_txn::{Blocks, Timestamp};
 
 use super::actions::Cascade;
 use super::conflict::{Outcome, find_conflict};
@@ -42,6 +42,8 @@ pub(crate) struct RowWriter {
     pub(super) policies: Option<Box<PolicyChecks>>,
     /// Whether a referential action is writing.
     pub(super) is_in_action: bool,
+    /// The transaction's snapshot when the input began.
+    pub(super) input_snapshot: Option<Timestamp>,
 }
 
 /// An event in progress.
@@ -64,6 +66,7 @@ impl RowWriter {
             log,
             policies,
             is_in_action: false,
+            input_snapshot: None,
         }
     }
 
@@ -80,13 +83,11 @@ impl RowWriter {
         if can_resume {
             exec.shard.keep_progress(exec.txn);
         }
-        let (view, mut buffers) = (exec.txn.set_view(None), std::mem::take(&mut exec.scratch.write));
-        let mut writer = Writer::new(exec, &self.plan.schema);
-        (writer.subs, writer.events) = (Some(&cx.state.results), std::mem::take(&mut self.events));
+        let view = exec.txn.set_view(None);
+        let (mut writer, buffers) = Writer::new(exec, &self.plan.schema, &mut self.events);
+        writer.subs = Some(&cx.state.results);
         writer.delegated_keys = writer.delegated_keys.filter(|_| !self.is_in_action);
-        let result = cx.state.results.with_log(&mut self.log, || work(&self.plan, &mut writer, &mut buffers));
-        self.events = writer.events;
-        exec.scratch.write = buffers;
+        let result = cx.state.results.with_log(&mut self.log, || work(&self.plan, &mut writer, buffers));
         exec.txn.set_view(view);
         match &result {
             Ok(_) => self.log.clear(),
@@ -116,7 +117,9 @@ impl RowWriter {
         let (buffers, target) = (&cx.exec.scratch.write, &mut cx.state.registers[self.plan.target]);
         match outcome {
             Outcome::Free => {
-                target.set_stored(&buffers.key, &buffers.new);
+                if self.plan.is_target_read {
+                    target.set_stored(&buffers.key, &buffers.new);
+                }
                 self.plan.schema.tables[0].shape.counters(cx.exec).table.add(RelationCounter::Inserted, 1);
                 self.queue_after_insert(row, cx);
             }

@@ -40,13 +40,18 @@ pub(crate) struct Writer<'a> {
     /// The transaction's state of deferrable constraints.
     pub(crate) deferrals: &'a mut Deferrals,
     /// The checks queued until the statement has written its rows.
-    pub(crate) events: Blocks<Event>,
+    pub(crate) events: &'a mut Blocks<Event>,
 }
 
 impl<'a> Writer<'a> {
-    /// Creates a writer for the tables of `schema`.
-    pub(crate) fn new(context: &'a mut ExecContext<'_>, schema: &'a WriteSchema) -> Self {
-        Self {
+    /// Creates a writer for the tables of `schema`, and lends it the session's buffers.
+    #[inline]
+    pub(super) fn new(
+        context: &'a mut ExecContext<'_>,
+        schema: &'a WriteSchema,
+        events: &'a mut Blocks<Event>,
+    ) -> (Self, &'a mut WriteBuffers) {
+        let writer = Self {
             shard: context.shard,
             txn: context.txn,
             catalog: context.catalog,
@@ -59,8 +64,9 @@ impl<'a> Writer<'a> {
             locks_on_access: context.scratch.locks_on_access,
             delegated_keys: context.scratch.delegated_keys.as_deref(),
             deferrals: context.deferrals,
-            events: Blocks::default(),
-        }
+            events,
+        };
+        (writer, &mut context.scratch.write)
     }
 
     /// Returns the context for formatting constraint errors.
@@ -79,11 +85,13 @@ impl<'a> Writer<'a> {
     }
 
     /// Locks a row for modification and makes its newest version visible.
+    #[inline]
     pub(crate) fn lock_row(&mut self, space: SpaceId, key: &[u8], mode: LockMode) -> Result<(), Stop> {
         granted(policy::lock_row(self.shard, self.txn, space, key, mode, Wait::Wait)?)
     }
 
     /// Locks a key for an existence check, which must then read with `get_locked`.
+    #[inline]
     pub(crate) fn lock_check(&mut self, space: SpaceId, key: &[u8], mode: LockMode) -> Result<(), Stop> {
         granted(policy::lock_constraint(self.shard, self.txn, space, key, mode)?)
     }
@@ -96,20 +104,31 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Checks NOT NULL on `columns`, and the CHECK constraints.
+    /// Checks the NOT NULL and CHECK constraints of a new row.
+    #[inline]
+    fn check_new_row(&self, table: usize, values: &[Datum], checks: &[Check]) -> Result<(), SqlError> {
+        let null: Option<&usize> = self.schema.tables[table].not_null.iter().find(|column| values[**column].is_null());
+        self.constraints(table, null.copied(), checks, Source::Values(values))
+    }
+
+    /// Checks a row's partition and CHECK constraints, unless it has already violated NOT NULL in the column `null`.
+    #[inline]
     fn constraints(
         &self,
         table: usize,
-        columns: impl Iterator<Item = usize>,
+        null: Option<usize>,
         checks: &[Check],
         row: Source<'_>,
     ) -> Result<(), SqlError> {
         let target = &self.schema.tables[table];
-        for column in columns {
-            if target.not_null.contains(&column) && row.column(column)?.is_null() {
-                return Err(messages::not_null(self.error_context(), &target.shape.table, column, &row));
-            }
+        if let Some(column) = null {
+            return Err(messages::not_null(self.error_context(), &target.shape.table, column, &row));
         }
+        if target.partition.is_none() && checks.is_empty() { Ok(()) } else { self.conditions(table, checks, row) }
+    }
+
+    fn conditions(&self, table: usize, checks: &[Check], row: Source<'_>) -> Result<(), SqlError> {
+        let target = &self.schema.tables[table];
         if let Some(constraint) = &target.partition
             && !constraint.holds(&row, self.catalog, self.context)?
         {
@@ -140,7 +159,7 @@ impl<'a> Writer<'a> {
     /// Computes the generated columns of a new row of the target table, and checks NOT NULL and CHECK constraints.
     pub(crate) fn prepare_row(&self, values: &mut [Datum], checks: &[Check]) -> Result<(), SqlError> {
         self.compute_generated(values)?;
-        self.constraints(0, self.schema.tables[0].not_null.iter().copied(), checks, Source::Values(values))
+        self.check_new_row(0, values, checks)
     }
 
     /// Checks and inserts a row that a referential action has moved to another partition.
@@ -152,7 +171,7 @@ impl<'a> Writer<'a> {
     ) -> Result<(), Stop> {
         let target = &self.schema.tables[table];
         self.generate(table, values)?;
-        self.constraints(table, target.not_null.iter().copied(), &target.checks, Source::Values(values))?;
+        self.check_new_row(table, values, &target.checks)?;
         self.insert_row(table, values, buffers)
     }
 
@@ -166,12 +185,7 @@ impl<'a> Writer<'a> {
     ) -> Result<(), SqlError> {
         self.generate(table, values)?;
         match self.schema.tables[table].has_coordinator_checks || checks.iter().any(|check| check.view) {
-            true => self.constraints(
-                table,
-                self.schema.tables[table].not_null.iter().copied(),
-                checks,
-                Source::Values(values),
-            ),
+            true => self.check_new_row(table, values, checks),
             false => Ok(()),
         }
     }
@@ -293,7 +307,9 @@ impl<'a> Writer<'a> {
         check_size(new)?;
         let before = Source::Row { layout, key, row: old };
         let after = Source::Row { layout, key: &[], row: new };
-        self.constraints(table, changes.iter().map(|(column, _)| *column), checks, after)?;
+        let not_null = &self.schema.tables[table].not_null;
+        let null = changes.iter().find(|(column, value)| value.is_null() && not_null.contains(column));
+        self.constraints(table, null.map(|(column, _)| *column), checks, after)?;
         let changed = |column: usize| changes.iter().any(|(changed, _)| *changed == column);
 
         // A changed primary key moves the row.
@@ -476,6 +492,7 @@ impl<'a> Writer<'a> {
 }
 
 /// Converts the result of a lock request made with `Wait::Wait`.
+#[inline]
 pub(crate) fn granted(lock: Lock) -> Result<(), Stop> {
     match lock {
         Lock::Granted => Ok(()),
@@ -484,6 +501,7 @@ pub(crate) fn granted(lock: Lock) -> Result<(), Stop> {
     }
 }
 
+#[inline]
 fn check_size(row: &[u8]) -> Result<(), SqlError> {
     match row.len() > ROW_BYTES_MAX {
         true => Err(SqlError::new(

@@ -3,7 +3,7 @@
 
 use cairn_sql_catalog::cumulative::RelationCounter;
 use cairn_sql_types::Datum;
-use cairn_txn::{LockMode, ReadView};
+use cairn_txn::{Blocks, LockMode, ReadView};
 
 use super::conflict;
 use super::rows::Writer;
@@ -54,9 +54,9 @@ pub(crate) fn single_row(
     context: &mut ExecContext<'_>,
     sink: &mut dyn RowSink,
 ) -> Result<Done, Stop> {
-    let (mut buffers, view) = (std::mem::take(&mut context.scratch.write), context.scratch.view);
-    let done = write(plan, view, &mut Writer::new(context, &plan.schema), &mut buffers, sink);
-    context.scratch.write = buffers;
+    let (view, mut events) = (context.scratch.view, Blocks::default());
+    let (mut writer, buffers) = Writer::new(context, &plan.schema, &mut events);
+    let done = write(plan, view, &mut writer, buffers, sink);
     done.map(|written| count(plan, context, written))
 }
 
@@ -112,7 +112,7 @@ fn write(
         sink.row(&RowView { cells })?;
     }
     if !writer.events.is_empty() {
-        let events = std::mem::take(&mut writer.events);
+        let events = std::mem::take(writer.events);
         (0..events.len()).try_for_each(|at| writer.check(events.get(at), buffers))?;
     }
     Ok(written)
@@ -125,7 +125,7 @@ fn insert(
     buffers: &mut WriteBuffers,
 ) -> Result<Option<RelationCounter>, Stop> {
     let (mut row, frame) = (std::mem::take(&mut buffers.values), Frame::new(writer.context, writer.params, None));
-    row.resize(writer.shape(0).table.columns.len(), Datum::Null);
+    row.resize_with(writer.shape(0).table.columns.len(), || Datum::Null);
     for (column, value) in &plan.values {
         row[*column] = value.eval(&frame)?;
     }
