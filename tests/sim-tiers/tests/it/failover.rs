@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use cairn_sim_tiers::campaign::scripted;
 use cairn_sim_tiers::client::ClientError;
+use cairn_sim_tiers::cluster::CATALOG_PARTICIPANTS;
 use cairn_sim_tiers::pipe::HoldUp;
 use cairn_sim_tiers::run::{LeaderFault, Run};
 use cairn_sim_tiers::script::Session;
@@ -80,23 +81,24 @@ fn cluster() -> Swarm {
 const TABLES: &str = "create table near (id int); create table far (id int) in tier cold;
     create table item (id int primary key) distributed by (id) in tier hot";
 
-/// The statement has no connection whose end would stop it, and its table lock would block DDL for ever.
+/// The statement waits for DDL that is in doubt there. It has no connection whose end would stop it, and its table lock
+/// would block further DDL for ever.
 #[test]
 fn a_statement_that_waits_on_a_deposed_own_shard_ends() {
     scripted(Swarm { replicates_participants: true, ..cluster() }, |run| {
-        let [mut admin, mut writer] = [COORDINATOR; 2].map(|address| Session::open(run, address));
+        let mut admin = Session::open(run, COORDINATOR);
         admin.ok(run, TABLES);
         run.run_for(SECOND);
         let mut reader = Session::open(run, "hot/1#1 clients");
         reader.ok(run, "select from item where id = 1");
-        writer.ok(run, "begin; insert into item values (1); insert into far values (1)");
-        run.set_paused("cold/1", true);
-        writer.send(run, "commit");
-        run.run_for(100 * MILLI);
-        reader.send(run, "select from item where id = 1");
-        run.run_for(100 * MILLI);
+        // Neither the coordinator nor the shard's own resolver gets the outcome through.
+        run.world.net.delay_requests("hot/1", Some(HoldUp { words: "\"DECIDE\"", time: 5 * SECOND }));
+        run.world.net.delay_requests(CATALOG_PARTICIPANTS, Some(HoldUp { words: "", time: 5 * SECOND }));
+        admin.ok(run, "alter table item add m int");
+        reader.send(run, "select m from item where id = 1");
+        run.run_for(50 * MILLI);
         run.fail_leader("hot/1", LeaderFault::Transfer);
-        run.set_paused("cold/1", false);
+        run.world.net.delay_requests("hot/1", None);
         assert_eq!(reader.receive(run), Err("40001".to_owned()));
         admin.ok(run, "alter table item add n int");
     });
