@@ -18,6 +18,9 @@ use crate::tpcc;
 const SETUP: &str = include_str!("setup.sql");
 const TPCC_SIZE: tpcc::Size = tpcc::Size { warehouses: 1, customers: 100, items: 5_000 };
 
+/// Tables are sampled on a timer, so that work grows with the machine's load. The first option alone would count only it.
+const OMIT_SAMPLING: [&str; 2] = ["--toggle-collect=*::RowSampler::sample", "--collect-atstart=yes"];
+
 const TPCB_VARIABLES: &str =
     "\\set aid random(1, 100000)\n\\set tid random(1, 10)\n\\set bid 1\n\\set delta random(-5000, 5000)\n";
 const PIPELINE: &str = "\\startpipeline
@@ -169,7 +172,11 @@ fn start(binary: &Path, workloads: &[Workload], directory: &Path) -> Result<Cair
     }
     server.stop()?;
     let profile: String = format!("--callgrind-out-file={}", directory.join("callgrind.out").display());
-    launch.wrapper = ["valgrind", "--tool=callgrind", "--instr-atstart=no", &profile].map(str::to_owned).to_vec();
+    launch.wrapper = ["valgrind", "--tool=callgrind", "--instr-atstart=no", &profile]
+        .into_iter()
+        .chain(OMIT_SAMPLING)
+        .map(str::to_owned)
+        .collect();
     let server: Cairn = launch.start()?;
     control(&server, "--instr=on")?;
     Ok(server)
