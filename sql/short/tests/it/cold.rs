@@ -133,17 +133,20 @@ fn a_paused_write_keeps_its_progress() {
     world.limits.rows_visited_max = None;
     world.limits.rows_per_turn = Some(64);
     world.options.force = true;
+    // A write fetches nothing if its scan has read the row.
     let statements = [
-        ("insert into u select id, v from t", ROWS),
-        ("insert into u select id, v from t on conflict (id) do update set v = excluded.v + 1", ROWS),
-        ("update t set v = v + 1", ROWS),
-        ("update t set id = id + 1000 where v > 2", 714),
-        ("delete from u", ROWS),
+        ("insert into u select id, v from t", ROWS, true),
+        ("insert into u select id, v from t on conflict (id) do update set v = excluded.v + 1", ROWS, true),
+        ("update t set v = v + 1", ROWS, false),
+        ("update t set v = v where v = 1", 143, true),
+        ("update t set id = id + 1000 where v > 2", 714, true),
+        ("delete from u where v = 1", 143, true),
+        ("delete from u", ROWS - 143, false),
     ];
-    for (text, count) in statements {
+    for (text, count, misses) in statements {
         let (turns, fetches, written) = in_turns(&mut world, &engine.habits, text);
         assert_eq!(written, count as u64, "{text}");
-        assert!(turns + fetches > 10 && fetches > 0, "{text}: {turns} turns, {fetches} fetches");
+        assert!(turns + fetches > 10 && (fetches > 0) == misses, "{text}: {turns} turns, {fetches} fetches");
     }
     world.limits.rows_per_turn = None;
     assert_eq!(run(&mut world, "select count(*), sum(v), count(distinct id) from t").0, ["1000|3997|1000"]);
