@@ -1,7 +1,7 @@
 //! Helpers for keys and key ranges.
 
 use std::hash::{BuildHasher, Hasher};
-use std::ops::Bound;
+use std::ops::{Bound, RangeInclusive};
 
 use cairn_base::SpaceId;
 use cairn_engine_api::KeyRange;
@@ -31,6 +31,31 @@ pub(crate) fn key_hash(space: SpaceId, key: &[u8]) -> u64 {
     hasher.write_u32(space.0);
     hasher.write(key);
     hasher.finish()
+}
+
+/// Returns the space and the first 12 bytes of a key as a number. It orders keys unless their prefixes are equal.
+#[inline]
+pub(crate) fn head(space: SpaceId, key: &[u8]) -> u128 {
+    // Two overlapping loads cost less than a copy of variable length.
+    let key: &[u8] = &key[..key.len().min(12)];
+    let last: u32 = key.last_chunk().map_or(0, |last| u32::from_be_bytes(*last));
+    let (high, low): (u64, u32) = match (key.first_chunk::<8>(), key.first_chunk::<4>()) {
+        (Some(first), _) => (u64::from_be_bytes(*first), (u64::from(last) << (8 * (12 - key.len()))) as u32),
+        (None, Some(first)) => {
+            ((u64::from(u32::from_be_bytes(*first)) << 32) | (u64::from(last) << (8 * (8 - key.len()))), 0)
+        }
+        (None, None) => (key.iter().zip([56, 48, 40]).map(|(byte, shift)| u64::from(*byte) << shift).sum(), 0),
+    };
+    (u128::from(space.0) << 96) | (u128::from(high) << 32) | u128::from(low)
+}
+
+/// Returns bounds for the [`head`] of every key in a range.
+pub(crate) fn heads_of(space: SpaceId, range: KeyRange<'_>) -> RangeInclusive<u128> {
+    let of = |bound: Bound<&[u8]>, unbounded: &[u8]| match bound {
+        Bound::Included(key) | Bound::Excluded(key) => head(space, key),
+        Bound::Unbounded => head(space, unbounded),
+    };
+    of(range.start, &[])..=of(range.end, &[u8::MAX; 12])
 }
 
 /// Returns the elements in a range of one space, from a slice in (space, key) order.

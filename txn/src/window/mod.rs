@@ -121,7 +121,7 @@ impl Window {
                         .any(|segment| segment.versions(space, key, hash).any(|own| own.at > since))
             }
             Read::Range(range) => {
-                self.tail.runs_after(space, since).any(|run| run.touches(space, read))
+                self.tail.runs_in(space, range, since).any(|run| run.touches(space, read))
                     || self
                         .segments_after(since)
                         .any(|segment| segment.range(space, range).iter().any(|own| own.at > since))
@@ -139,7 +139,7 @@ impl Window {
         since: Timestamp,
         mut accept: impl FnMut(&'a [u8]) -> bool,
     ) -> bool {
-        let mut runs = self.tail.runs_after(space, since).chain(self.large_after(since));
+        let mut runs = self.tail.runs_in(space, range, since).chain(self.large_after(since));
         self.reaches(since)
             && !self.is_replaced(space, since)
             && runs.all(|run| run.scan(space, range, Direction::Forward).all(|(key, _)| accept(key)))

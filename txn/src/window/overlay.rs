@@ -175,7 +175,7 @@ impl Window {
     ) -> OverlayScan<'_> {
         let backlog: &Backlog = self.backlogs.of(space.engine());
         let mut scan = OverlayScan { heads: BinaryHeap::new(), direction };
-        let small = self.tail.runs_after(space, backlog.applied).filter(|run| run.record.at <= at);
+        let small = self.tail.runs_in(space, range, backlog.applied).filter(|run| run.record.at <= at);
         for run in small.chain(self.unindexed_runs(backlog.applied, at)) {
             scan.add_run(run.scan(space, range, direction));
         }

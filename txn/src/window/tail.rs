@@ -10,12 +10,14 @@
 //! time, so publishing a run changes nothing but the heads.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::ops::RangeInclusive;
+use std::sync::{Arc, OnceLock};
 
 use cairn_base::limits::MIB;
 use cairn_base::{SpaceId, Timestamp};
+use cairn_engine_api::KeyRange;
 
-use crate::bounds::key_hash;
+use crate::bounds::{head, heads_of, key_hash};
 use crate::run::{Run, Visible};
 
 /// The limits of a full tail. A range search visits every run, and a run retains its rows.
@@ -25,6 +27,9 @@ const BYTES_MAX: usize = 8 * MIB;
 
 /// The heads take 32 KiB, the size of an L1 cache.
 const SLOTS: usize = 4_096;
+
+/// A binary search of a longer run costs less than computing and scanning its prefixes.
+const PREFIXED_KEYS_MAX: usize = 32;
 
 const POSITION_BITS: u32 = KEYS_MAX.ilog2();
 
@@ -48,6 +53,20 @@ struct LinkedRun {
     spaces: u64,
     /// For each key, the previous one in its slot.
     previous: Vec<Link>,
+    /// The [`head`] of each key, once a range search has needed them.
+    prefixes: OnceLock<Vec<u128>>,
+}
+
+impl LinkedRun {
+    /// Returns `false` if it has no key with one of these prefixes. That is much cheaper than comparing keys.
+    #[inline]
+    fn may_write(&self, wanted: &RangeInclusive<u128>) -> bool {
+        if self.previous.len() > PREFIXED_KEYS_MAX {
+            return true;
+        }
+        let prefixes = self.prefixes.get_or_init(|| self.run.keys().map(|(space, key)| head(space, key)).collect());
+        prefixes.iter().find(|prefix| *prefix >= wanted.start()).is_some_and(|prefix| prefix <= wanted.end())
+    }
 }
 
 impl Tail {
@@ -65,7 +84,7 @@ impl Tail {
         let previous: Vec<Link> = run.keys().enumerate().map(link).collect();
         self.keys += run.len();
         self.bytes += run.record.bytes.len();
-        self.runs.push_back(LinkedRun { run, spaces, previous });
+        self.runs.push_back(LinkedRun { run, spaces, previous, prefixes: OnceLock::new() });
     }
 
     /// Removes the oldest run.
@@ -122,11 +141,18 @@ impl Tail {
         self.runs.iter().map(|linked| linked.run.as_ref())
     }
 
-    /// Iterates over the runs after `since` that may write to `space`, newest first.
+    /// Iterates over the runs after `since` that may write to a range, newest first.
     #[inline]
-    pub(super) fn runs_after(&self, space: SpaceId, since: Timestamp) -> impl Iterator<Item = &Run> {
+    pub(super) fn runs_in<'a>(
+        &'a self,
+        space: SpaceId,
+        range: KeyRange<'_>,
+        since: Timestamp,
+    ) -> impl Iterator<Item = &'a Run> + use<'a> {
+        let wanted: RangeInclusive<u128> = heads_of(space, range);
         let recent = self.runs.iter().rev().take_while(move |linked| linked.run.record.at > since);
-        recent.filter(move |linked| linked.spaces & space_bit(space) != 0).map(|linked| linked.run.as_ref())
+        let may_write = move |linked: &&LinkedRun| linked.spaces & space_bit(space) != 0 && linked.may_write(&wanted);
+        recent.filter(may_write).map(|linked| linked.run.as_ref())
     }
 }
 

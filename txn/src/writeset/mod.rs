@@ -20,9 +20,10 @@ mod order;
 mod tests;
 
 use crate::blocks::{Arena, At, Blocks};
+use crate::bounds::head;
 use crate::change_log::ChangeBuffer;
 use crate::record::RecordWriter;
-use order::{Order, Place, head};
+use order::{Order, Place};
 
 /// The bytes that a record adds to a key and its row: a tag, the space and their lengths.
 const OP_BYTES: usize = 8;

@@ -10,29 +10,11 @@
 
 use std::cmp::Ordering;
 
-use cairn_base::SpaceId;
-
 /// Maximum number of entries in a chunk.
 const CHUNK: usize = 512;
 
 /// Up to this many entries, comparing all prefixes is faster than a binary search.
 const SCANNED_MAX: usize = 8;
-
-/// Returns the space and the first 12 bytes of a key as a number. It orders keys unless their prefixes are equal.
-#[inline]
-pub(super) fn head(space: SpaceId, key: &[u8]) -> u128 {
-    // Two overlapping loads cost less than a copy of variable length.
-    let key: &[u8] = &key[..key.len().min(12)];
-    let last: u32 = key.last_chunk().map_or(0, |last| u32::from_be_bytes(*last));
-    let (high, low): (u64, u32) = match (key.first_chunk::<8>(), key.first_chunk::<4>()) {
-        (Some(first), _) => (u64::from_be_bytes(*first), (u64::from(last) << (8 * (12 - key.len()))) as u32),
-        (None, Some(first)) => {
-            ((u64::from(u32::from_be_bytes(*first)) << 32) | (u64::from(last) << (8 * (8 - key.len()))), 0)
-        }
-        (None, None) => (key.iter().zip([56, 48, 40]).map(|(byte, shift)| u64::from(*byte) << shift).sum(), 0),
-    };
-    (u128::from(space.0) << 96) | (u128::from(high) << 32) | u128::from(low)
-}
 
 /// The entry numbers, sorted by key.
 #[derive(Debug, Default)]
