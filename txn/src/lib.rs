@@ -42,6 +42,9 @@
 //! another. A writer that leaves the queue finds a version newer than its snapshot. *Snapshot extension* then validates
 //! its reads and advances its snapshot, as if it had begun later. Only a real conflict fails with 40001.
 //!
+//! Even then a session may *rewind* the transaction (`shard/rerun.rs`) and run it again. That leaves nothing but its
+//! locks, which the argument does not need, so it covers the new execution as it covers a new transaction.
+//!
 //! Weaker levels record no reads. REPEATABLE READ is snapshot isolation, in which the first updater wins. READ
 //! COMMITTED takes a snapshot for each statement, and restarts a statement that finds a newer row. PostgreSQL rechecks
 //! only that row; a restart is never weaker. Constraint reads ([`Shard::guard`], [`Shard::constraint_get`]) are
@@ -138,7 +141,7 @@ pub use shard::{
     Retention, SeenLock, SeenLocks, Shard, ShardConfig, ShardStats, SuspendedStatement, TimestampFloor, Unfinished,
 };
 #[doc(hidden)]
-pub use shard::{Parts, Readers, move_transactions};
+pub use shard::{Parts, Readers, Rerun, move_transactions};
 #[doc(hidden)]
 pub use shared_clock::{SharedClock, SnapshotPin};
 pub use subscription::ChangeSubscription;

@@ -46,6 +46,7 @@ mod read;
 mod read_view;
 mod readers;
 mod replay;
+mod rerun;
 mod savepoint;
 mod shared;
 mod store;
@@ -68,6 +69,7 @@ pub use prepare::{Decision, PrepareDraft, PreparedAt, Proposal, Unfinished};
 pub use read_view::{ReadView, SuspendedStatement};
 pub use readers::Readers;
 pub use replay::ReplayError;
+pub use rerun::Rerun;
 
 /// The settings of a shard.
 #[derive(Clone, Debug)]
