@@ -181,7 +181,12 @@ fn ddl_future<'a>(
         if let Some(command) = &command {
             Box::pin(command.fire(backend, event_trigger::Command::start_events(), deadline)).await?;
         }
+        let is_unvalidated_copy =
+            alone && command.is_none() && online::use_repeatable_read_for_copy(backend, &prepared, ddl_of(&prepared)?);
         let mut locked = lock_catalog_and_rebind(backend, prepared, deadline).await?;
+        if is_unvalidated_copy {
+            backend.with_txn(|shard, txn| shard.see_newest(txn));
+        }
         let ddl = ddl_of(&locked.prepared)?;
         Box::pin(trigger::fire_truncate_triggers(backend, ddl, true, deadline)).await?;
         let captured = if locked.temporary { None } else { CapturedDdl::begin(backend, ddl, &locked.prepared.text)? };

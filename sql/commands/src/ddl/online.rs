@@ -15,9 +15,10 @@ use cairn_sql_binder::utility::IsolationLevel;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::failure::{Failure, txn_error};
+use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::transaction::locks;
 use cairn_sql_types::{SqlError, SqlState};
-use cairn_txn::{LockMode, SavepointId, Shard, Txn, Wait};
+use cairn_txn::{LockMode, Rerun, SavepointId, Shard, Txn, Wait};
 
 /// The lock timeout of each attempt. It bounds how long other users of the table queue behind the move.
 const LOCK_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(300);
@@ -58,6 +59,26 @@ pub(super) fn use_read_committed(backend: &mut Backend) -> bool {
     backend.remote.on_abort(backend);
     backend.state.active().expect("a transaction is running").isolation = IsolationLevel::ReadCommitted;
     true
+}
+
+/// Switches a serializable copy of a query's rows to REPEATABLE READ if it is alone in its transaction, and returns
+/// whether it has. Validation would fail it whenever another session writes to a table that it reads. The caller takes
+/// the snapshot once it holds its locks.
+pub(super) fn use_repeatable_read_for_copy(backend: &mut Backend, prepared: &Prepared, ddl: &Ddl) -> bool {
+    let is_copy = matches!(ddl, Ddl::CreateTableAs { query: Some(_), .. } | Ddl::Refresh { query: Some(_), .. });
+    let may_write =
+        prepared.bound.as_ref().is_some_and(|it| it.flags.locking || it.flags.procedures && it.flags.volatile);
+    let is_serializable = backend.state.active_ref().is_some_and(|it| it.isolation == IsolationLevel::Serializable);
+    let is_alone = !backend.in_block() && backend.call_depth() == 0 && !backend.audit.is_in_procedure;
+    let is_switched = is_copy
+        && is_serializable
+        && is_alone
+        && !(may_write || backend.core.has_remote_tiers() || backend.is_participant())
+        && backend.with_txn(Rerun::use_repeatable_read);
+    if is_switched {
+        backend.state.active().expect("a transaction is running").isolation = IsolationLevel::RepeatableRead;
+    }
+    is_switched
 }
 
 /// Starts a new statement, which retains the move's work so far and takes a new snapshot.
