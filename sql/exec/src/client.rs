@@ -53,6 +53,18 @@ impl Formats {
             Formats::Each(formats) => Some(formats.len()),
         }
     }
+
+    /// Returns them in a form that can move to another thread.
+    #[doc(hidden)]
+    pub fn to_list(&self) -> Vec<Format> {
+        (0..self.count().unwrap_or(1)).map(|at| self.of(at)).collect()
+    }
+
+    /// The inverse of [`Self::to_list`].
+    #[doc(hidden)]
+    pub fn from_list(formats: Vec<Format>) -> Self {
+        if let [all] = formats[..] { Formats::All(all) } else { Formats::Each(formats.into()) }
+    }
 }
 
 /// The severity of a notice.
@@ -129,6 +141,11 @@ pub trait Client {
     fn mark(&self) -> usize;
     /// Discards the output since `mark`. Valid only if nothing has been flushed since.
     fn rewind(&mut self, mark: usize);
+    /// Returns the encoded output since `mark`. Without it, the session's transactions are not replayed.
+    #[doc(hidden)]
+    fn output_since(&self, _mark: usize) -> Option<&[u8]> {
+        None
+    }
     /// Returns whether [`Self::relieve`] would flush anything.
     fn is_laden(&self) -> bool {
         true

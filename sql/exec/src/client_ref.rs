@@ -80,6 +80,10 @@ impl Client for ClientRef<'_> {
         self.0.rewind(mark)
     }
 
+    fn output_since(&self, mark: usize) -> Option<&[u8]> {
+        self.0.output_since(mark)
+    }
+
     fn is_laden(&self) -> bool {
         self.0.is_laden()
     }
@@ -118,6 +122,7 @@ trait DynClient {
     fn copy_out_done(&mut self);
     fn mark(&self) -> usize;
     fn rewind(&mut self, mark: usize);
+    fn output_since(&self, mark: usize) -> Option<&[u8]>;
     fn is_laden(&self) -> bool;
     fn relieve(&mut self) -> BoxFuture<'_, io::Result<()>>;
     fn flush_notices(&mut self) -> BoxFuture<'_, io::Result<()>>;
@@ -181,6 +186,10 @@ impl<C: Client> DynClient for C {
 
     fn rewind(&mut self, mark: usize) {
         Client::rewind(self, mark)
+    }
+
+    fn output_since(&self, mark: usize) -> Option<&[u8]> {
+        Client::output_since(self, mark)
     }
 
     fn is_laden(&self) -> bool {

@@ -22,6 +22,7 @@ use crate::transaction::descriptors::Descriptors;
 use crate::transaction::explicit_locks::ExplicitLock;
 use crate::transaction::held_tables::HeldTables;
 use crate::transaction::notify::PendingNotifications;
+use crate::transaction::replay::ReplayLog;
 use crate::transaction::state::Characteristics;
 use crate::transaction::table_locks::SessionLocks;
 use crate::transaction::temp_objects::TemporaryObjects;
@@ -72,6 +73,8 @@ pub(crate) struct TransactionScope {
     pub(crate) failed_block: Option<Characteristics>,
     /// The open large-object descriptors.
     pub(crate) large_objects: Descriptors,
+    /// The client's statements and their answers.
+    pub(crate) replay: ReplayLog,
 }
 
 /// State of the client's statement, which the statements nested in it share.

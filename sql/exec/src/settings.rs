@@ -113,6 +113,8 @@ pub struct Decoded {
     /// `cairn.fast_paths`.
     #[doc(hidden)]
     pub uses_fast_paths: bool,
+    /// `cairn.replay_transactions`.
+    pub(crate) replays_transactions: bool,
     /// `cairn.handover_position`: the statement of each transaction before which it is handed over, for testing.
     pub handover_position: u32,
     /// `cairn.witness`: the tables whose row changes are reported to the coordinator.
@@ -169,6 +171,10 @@ fn entry_bytes(name: &str, value: Option<&String>) -> usize {
 /// A position in the undo log of settings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct SettingsMark(usize);
+
+impl SettingsMark {
+    pub(crate) const TRANSACTION_START: Self = Self(0);
+}
 
 impl Settings {
     /// Creates settings from the built-in defaults, overridden by the server's configuration.
@@ -559,6 +565,7 @@ impl Decoded {
             views: (0, 0),
             is_stepwise: false,
             uses_fast_paths: true,
+            replays_transactions: true,
             handover_position: 0,
             captured_tables: None,
             delegated_keys: None,
@@ -621,6 +628,7 @@ impl Decoded {
             "cairn.executor" => (self.executor, self.is_stepwise) = (value::executor(value), value == "stepwise"),
             "max_parallel_workers_per_gather" => self.helpers = value.parse().unwrap_or(2),
             "cairn.fast_paths" => self.uses_fast_paths = value == "on",
+            "cairn.replay_transactions" => self.replays_transactions = value == "on",
             "force_parallel_mode" => self.force_threads = value != "off",
             "cairn.handover_position" => self.handover_position = value.parse().unwrap_or(0),
             "cairn.moment" => self.holds_snapshot = !value.is_empty(),

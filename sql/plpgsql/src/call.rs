@@ -141,6 +141,7 @@ pub(crate) async fn call_routine(
         Language::Sql => Box::pin(run_sql_body(backend, routine, args)).await,
         Language::Plpgsql => Box::pin(run_plpgsql(backend, routine, args, may_commit, deadline)).await,
         Language::Wasm | Language::Plugin => {
+            cairn_sql_exec::transaction::replay::forbid(backend);
             let local = backend.core.services.plugins();
             match local.map_or_else(|| backend.require_catalog_shard().and_then(|()| backend.core.plugins()), Ok) {
                 Ok(plugins) => plugins.call(backend, routine, args, deadline).await.map_err(Failure::from),

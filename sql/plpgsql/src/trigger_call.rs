@@ -155,6 +155,7 @@ impl CompiledTrigger {
         frame: &mut Frame,
     ) -> Result<Option<Vec<Datum>>, Failure> {
         if routine.language.is_external() {
+            cairn_sql_exec::transaction::replay::forbid(backend);
             return Ok(backend.core.plugins()?.fire(backend, routine, &self.trigger, event, deadline).await?);
         }
         let known = self.function.borrow().clone().filter(|body| body.is_current(backend));

@@ -15,8 +15,8 @@ use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::pipeline::{self, Site, StatementContext};
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate;
-use cairn_sql_exec::transaction::in_doubt;
 use cairn_sql_exec::transaction::state::{self, TransactionState};
+use cairn_sql_exec::transaction::{in_doubt, replay};
 use cairn_sql_types::{Datum, SqlError, SqlState};
 
 use crate::data_statement::{self, Scope};
@@ -53,6 +53,7 @@ pub(crate) async fn run(
         owner = table_owner::enter_write(backend, &prepared)?;
     }
     let Some(bound) = prepared.statement() else { return Ok(Completed::Empty) };
+    replay::check_statement(backend, bound);
     check_allowed(backend, &prepared, bound)?;
     let statement = StatementContext::new(backend, &prepared, params, options);
     let done = match bound {
@@ -118,6 +119,7 @@ async fn run_recorded(
     statement: &StatementContext<'_>,
     client: &mut ClientRef<'_>,
 ) -> Result<Completed, Failure> {
+    replay::forbid(backend);
     let event = audit::begin_administrative(backend, kind, statement.prepared, statement.params).await?;
     let done = match statement.prepared.statement() {
         Some(Statement::Utility(_)) => utility::run_utility(backend, statement, client).await,

@@ -21,7 +21,7 @@ use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::tag::Tag;
 use cairn_sql_exec::transaction::handover::Mobility;
 use cairn_sql_exec::transaction::state::TransactionState;
-use cairn_sql_exec::transaction::{control, deferred, deferred_triggers};
+use cairn_sql_exec::transaction::{control, deferred, deferred_triggers, replay};
 use cairn_sql_parser::{parse, with_escapes};
 use cairn_sql_types::Datum;
 
@@ -102,7 +102,7 @@ impl Session {
         } else if let Some(name) = prepared.non_transactional_command().filter(|_| backend.core.site().owns_shard()) {
             Box::pin(run_and_commit(backend, name, &statement, client)).await?
         } else {
-            pipeline::run(backend, &statement, client).await?
+            replay::run(backend, &statement, client).await?
         };
         let (is_query, objects) = (prepared.query().is_some(), backend.session_state.get_mut());
         // A point read has ended its transaction already.
@@ -238,7 +238,7 @@ pub(crate) async fn run_simple(
     let completed = if may_move(backend, &statement) {
         statements::run(backend, &statement, client).await?
     } else {
-        match pipeline::run(backend, &statement, client).await {
+        match replay::run(backend, &statement, client).await {
             Ok(completed) => completed,
             Err(failure) => {
                 let failed = (prepared.clone(), failure);
@@ -288,7 +288,12 @@ pub(crate) async fn end_implicit_transaction(backend: &mut Backend, client: &mut
         TransactionState::Implicit(_) if backend.mobility == Mobility::OnCoordinator => {
             statements::commit_implicit(backend, client).await
         }
-        TransactionState::Implicit(_) => Ok(control::commit_transaction(backend, client).await?),
+        TransactionState::Implicit(_) => {
+            if replay::is_commit_at_risk(backend) {
+                replay::prepare_commit(backend, ClientRef::new(client)).await?;
+            }
+            Ok(control::commit_transaction(backend, client).await?)
+        }
         _ => Ok(()),
     }
 }

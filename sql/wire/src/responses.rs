@@ -202,6 +202,10 @@ impl Client for Responses<'_> {
         self.buffered.output.truncate(mark);
     }
 
+    fn output_since(&self, mark: usize) -> Option<&[u8]> {
+        self.buffered.output.get(mark..)
+    }
+
     fn is_laden(&self) -> bool {
         self.buffered.is_full()
     }

@@ -139,6 +139,7 @@ mod rebalancing;
 mod redis;
 mod reindex;
 mod remote_writes;
+mod replay;
 mod replicated_shards;
 mod resizing;
 mod restore_targets;

@@ -327,3 +327,16 @@ fn an_autocommit_read_waits_only_for_an_explicit_access_exclusive_lock() {
     locker.ok("commit");
     assert_eq!(reader.outcome(), "ok");
 }
+
+#[test]
+fn a_replay_includes_the_reads_of_a_reader_core() {
+    let mut fixture = Fixture::new();
+    for (query, state) in [("select n > -1 from t where id = 1", "ok"), (FIRST, "40001")] {
+        let mut client = fixture.block(&["begin", query]);
+        client.ok("update t set n = n + 1 where id = 2");
+        fixture.admin.ok("update t set n = n + 1 where id = 1");
+        client.ask("commit");
+        assert_eq!(client.outcome(), state, "{query}");
+        assert_eq!(fixture.admin.ok(SECOND).value(), "1");
+    }
+}

@@ -77,6 +77,7 @@ use crate::transaction::explicit_locks::ExplicitLocks;
 use crate::transaction::in_doubt::InDoubtTransactions;
 use crate::transaction::locks::LockOrder;
 use crate::transaction::notify::NotificationQueue;
+use crate::transaction::replay::holds::Holds;
 use crate::transaction::timestamps::{self, CoreTimestamps};
 use crate::transaction::two_phase::{PreparedSchema, PreparedTransactions};
 
@@ -270,6 +271,7 @@ pub struct Core {
     /// The queue of statements that let all other input go first.
     #[doc(hidden)]
     pub low_priority: low_priority::LowPriorityQueue,
+    pub(crate) holds: Holds,
     /// The schema changes of prepared transactions, by their numbers.
     pub(crate) prepared_ddl: RefCell<BTreeMap<u32, PreparedSchema>>,
     /// The log index of the newest commit of a prepared transaction, which may not be durable yet.
@@ -391,6 +393,7 @@ impl Core {
             prepared: PreparedTransactions::new(Default::default()),
             in_doubt: InDoubtTransactions::default(),
             low_priority: low_priority::LowPriorityQueue::default(),
+            holds: Holds::default(),
             prepared_ddl: RefCell::default(),
             last_decision: Cell::new(LogIndex::ZERO),
             last_definition: Cell::new(LogIndex::ZERO),

@@ -122,6 +122,7 @@ impl Backend {
 
     /// Starts a statement in the running transaction.
     pub fn begin_statement(&mut self) -> Result<(), SqlError> {
+        self.transaction.replay.admit_statement()?;
         self.statement.scratch.discard_progress();
         if !self.statement.scratch.unlocked_partitions.is_empty() {
             self.statement.scratch.unlocked_partitions.clear();

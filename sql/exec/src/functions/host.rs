@@ -42,6 +42,7 @@ use crate::functions::side_effects::SideEffects;
 use crate::settings::table::{Definition, definition, definitions};
 use crate::transaction::handover::move_request;
 use crate::transaction::ids;
+use crate::transaction::replay::values::Source;
 use crate::transaction::two_phase::PreparedTransactions;
 
 const PREPARED: &str = "pg_prepared_xacts";
@@ -241,6 +242,7 @@ impl Host for SessionHost<'_> {
                 slots::check_privilege(&self.facts.get().shared, who, "use replication slots")?;
             }
         }
+        self.side_effects.record_call(function);
         let name = function.name;
         if definer.is_some() && non_superuser.is_some() && is_of_large_objects(name) {
             return Err(SqlError::unsupported(format!("calling {name}() as the owner of another object")));
@@ -266,11 +268,15 @@ impl Host for SessionHost<'_> {
         context: &EvalContext<'_>,
         args: &[Datum],
     ) -> Result<Datum, SqlError> {
+        let evaluate = || {
+            let reused = self.sequences.borrow_mut().values.reuse(Source::Function(name), args);
+            let value = reused.map_or_else(|| kernel(context, args), Ok)?;
+            self.sequences.borrow_mut().values.log(Source::Function(name), args, &value);
+            Ok(value)
+        };
         match self.offload_policy {
-            OffloadPolicy::Offload(offloaded) => {
-                offloaded.calls.replay_or_evaluate(name, args, || kernel(context, args))
-            }
-            OffloadPolicy::Inline | OffloadPolicy::Reject => kernel(context, args),
+            OffloadPolicy::Offload(offloaded) => offloaded.calls.replay_or_evaluate(name, args, evaluate),
+            OffloadPolicy::Inline | OffloadPolicy::Reject => evaluate(),
         }
     }
 
@@ -435,6 +441,7 @@ impl Host for PoolHost {
         if let Some(who) = non_superuser {
             reserved::check_call(who, &self.facts.shared, function.name, args)?;
         }
+        self.side_effects.record_call(function);
         match function.name {
             "nextval" | "currval" | "lastval" | "setval" => {
                 let what = format!("{}() in a query that needs the analytics executor", function.name);

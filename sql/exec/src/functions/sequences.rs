@@ -15,6 +15,7 @@ use crate::execute::offload::OffloadPolicy;
 use crate::functions::host::{Caller, SessionHost};
 use crate::lease::sequence_ranges;
 use crate::transaction::handover::move_request;
+use crate::transaction::replay::values::{Source, VolatileValues};
 
 /// A statement that is handed over after more allocations than this leaves a gap in its sequences.
 const JOURNAL_MAX: usize = 4_096;
@@ -34,6 +35,10 @@ pub(crate) struct SessionSequences {
     pub(crate) refilled: Vec<Oid>,
     /// Whether `setval` has made the ranges of other instances obsolete.
     pub(crate) must_revoke: bool,
+    /// The values for a replay. They are kept and undone together with `allocations`.
+    pub(crate) values: VolatileValues,
+    /// The `currval` of each sequence and the sequence of `lastval`, before a logged transaction first advanced it.
+    before_transaction: Vec<(Oid, Option<i64>, Option<Oid>)>,
 }
 
 /// The undo record of one `nextval` call.
@@ -41,12 +46,21 @@ pub(crate) struct SessionSequences {
 struct Allocation {
     sequence: Oid,
     counter: Oid,
-    /// `None` for a value from a range.
-    before: Option<Position>,
+    origin: Origin,
     after: Position,
     /// The session's previous `currval` of this sequence.
     last: Option<i64>,
     last_used: Option<Oid>,
+}
+
+/// Where a value has come from.
+#[derive(Debug)]
+enum Origin {
+    /// The counter, which had this position.
+    Counter(Position),
+    Range,
+    /// An earlier execution of the transaction.
+    Replay,
 }
 
 impl SessionSequences {
@@ -61,6 +75,32 @@ impl SessionSequences {
         (self.last_of, self.last_used) = values;
     }
 
+    pub(crate) fn copy_values(&self) -> (FxHashMap<Oid, i64>, Option<Oid>) {
+        (self.last_of.clone(), self.last_used)
+    }
+
+    /// Sets the point to which [`Self::rewind_transaction`] returns.
+    #[inline]
+    pub(crate) fn mark_transaction(&mut self) {
+        self.before_transaction.clear();
+    }
+
+    /// Restores `currval` and `lastval` for a replay. The values stay allocated.
+    pub(crate) fn rewind_transaction(&mut self) {
+        self.keep_allocations();
+        while let Some((sequence, last, last_used)) = self.before_transaction.pop() {
+            self.restore_last(sequence, last, last_used);
+        }
+    }
+
+    fn restore_last(&mut self, sequence: Oid, last: Option<i64>, last_used: Option<Oid>) {
+        match last {
+            Some(last) => self.last_of.insert(sequence, last),
+            None => self.last_of.remove(&sequence),
+        };
+        self.last_used = last_used;
+    }
+
     /// Returns whether the statement has allocated any value.
     #[inline]
     pub(crate) fn has_allocations(&self) -> bool {
@@ -69,6 +109,7 @@ impl SessionSequences {
 
     /// Makes the allocations so far permanent.
     pub(crate) fn keep_allocations(&mut self) {
+        self.values.keep();
         match &mut self.journal {
             Some(journal) if journal.len() < JOURNAL_MAX => journal.append(&mut self.allocations),
             _ => self.allocations.clear(),
@@ -91,16 +132,14 @@ impl SessionSequences {
     /// Undoes the statement's allocations for a restart, so that it gets the same values unless another session has
     /// allocated since.
     pub(crate) fn undo_allocations(&mut self, core: &Core) {
-        for allocation in self.allocations.drain(..).rev() {
-            match allocation.before {
-                Some(before) => core.sequences.borrow_mut().take_back(allocation.counter, before, allocation.after),
-                None => sequence_ranges::put_back(core, allocation.counter, allocation.after.last),
+        self.values.undo();
+        while let Some(Allocation { sequence, counter, origin, after, last, last_used }) = self.allocations.pop() {
+            match origin {
+                Origin::Counter(before) => core.sequences.borrow_mut().take_back(counter, before, after),
+                Origin::Range => sequence_ranges::put_back(core, counter, after.last),
+                Origin::Replay => {}
             }
-            match allocation.last {
-                Some(last) => self.last_of.insert(allocation.sequence, last),
-                None => self.last_of.remove(&allocation.sequence),
-            };
-            self.last_used = allocation.last_used;
+            self.restore_last(sequence, last, last_used);
         }
     }
 }
@@ -148,10 +187,15 @@ impl SessionHost<'_> {
         self.check_sequence(caller, &sequence, Privileges::USAGE.and(Privileges::UPDATE))?;
         self.check_sequence_writable(&sequence, "nextval")?;
         let mut session = self.sequences.borrow_mut();
+        let reused = session.values.reuse(Source::Sequence(sequence.place), &[]);
         let previous =
             || session.last_of.get(&sequence.oid).copied().filter(|_| !session.refilled.contains(&sequence.oid));
-        let (value, before) = match sequence_ranges::take(self.core, &sequence, previous) {
-            Some(value) => (value, None),
+        let taken = match reused {
+            Some(Datum::Int8(value)) => Some((value, Origin::Replay)),
+            _ => sequence_ranges::take(self.core, &sequence, previous).map(|value| (value, Origin::Range)),
+        };
+        let (value, origin) = match taken {
+            Some(taken) => taken,
             None if self.core.is_coordinator() => {
                 let OffloadPolicy::Offload(_) = self.offload_policy else { return Err(move_request()) };
                 session.awaited = Some(sequence);
@@ -160,16 +204,25 @@ impl SessionHost<'_> {
             None => {
                 let mut sequences = self.core.sequences.borrow_mut();
                 let before = sequences.position(&sequence);
-                (sequences.next(&sequence).map_err(|end| sequence_exhausted_error(&sequence, end))?, Some(before))
+                (
+                    sequences.next(&sequence).map_err(|end| sequence_exhausted_error(&sequence, end))?,
+                    Origin::Counter(before),
+                )
             }
         };
         let last = session.last_of.insert(sequence.oid, value);
         let last_used = session.last_used.replace(sequence.oid);
+        if session.values.is_logging() {
+            session.values.log(Source::Sequence(sequence.place), &[], &Datum::Int8(value));
+            if session.before_transaction.iter().all(|(advanced, ..)| *advanced != sequence.oid) {
+                session.before_transaction.push((sequence.oid, last, last_used));
+            }
+        }
         let after = Position { last: value, called: true };
         session.allocations.push(Allocation {
             sequence: sequence.oid,
             counter: sequence.place,
-            before,
+            origin,
             after,
             last,
             last_used,

@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::role::{Identity, SIGNAL_BACKEND};
+use cairn_sql_types::functions::{procedure, uses_transaction_ids};
+use cairn_sql_types::kernel::{Function, Volatility};
 use cairn_sql_types::memory_quota::{MemoryCharge, MemoryQuota};
 use cairn_sql_types::{Array, Datum, SqlError, SqlState, TypeId};
 use rustc_hash::FxHashMap;
@@ -95,6 +97,8 @@ pub struct SideEffects {
     /// The lock waits on other replica sets at that time.
     pub remote_waits: Vec<RemoteWait>,
     has_requests: Arc<AtomicBool>,
+    /// Whether a call may have had an effect that a replay of the transaction cannot undo.
+    is_irreversible: Arc<AtomicBool>,
     log: Arc<Mutex<RequestLog>>,
 }
 
@@ -102,9 +106,41 @@ type CallResult = Result<Datum, SqlError>;
 
 impl SideEffects {
     pub(crate) fn new(process: i32, database: Oid, advisory: AdvisoryLocks, backends: SignalTargets) -> Self {
-        let (has_requests, log) = (Arc::default(), Arc::default());
+        let (has_requests, is_irreversible, log) = (Arc::default(), Arc::default(), Arc::default());
         let (replica_sets, remote_waits) = (Vec::new(), Vec::new());
-        Self { process, database, advisory, backends, activity: None, replica_sets, remote_waits, has_requests, log }
+        Self {
+            process,
+            database,
+            advisory,
+            backends,
+            activity: None,
+            replica_sets,
+            remote_waits,
+            has_requests,
+            is_irreversible,
+            log,
+        }
+    }
+
+    /// Must precede each call of a host function. A volatile one counts as irreversible unless it is listed here.
+    #[inline]
+    pub(crate) fn record_call(&self, function: &Function) {
+        const PREFIXES: [&str; 3] = ["pg_advisory_xact_", "pg_try_advisory_xact_", "pg_sleep"];
+        let name = function.name;
+        let is_reversible = function.volatility != Volatility::Volatile
+            || matches!(name, "nextval" | "currval" | "lastval" | "set_config" | "pg_notify" | "pg_is_in_recovery")
+            || procedure::is_call(name)
+            || uses_transaction_ids(name)
+            || PREFIXES.iter().any(|prefix| name.starts_with(prefix));
+        if !is_reversible {
+            self.is_irreversible.store(true, Ordering::Release);
+        }
+    }
+
+    /// Returns whether there has been an irreversible call since the last time.
+    #[inline]
+    pub(crate) fn take_is_irreversible(&self) -> bool {
+        self.is_irreversible.load(Ordering::Acquire) && self.is_irreversible.swap(false, Ordering::AcqRel)
     }
 
     fn lock_log(&self) -> MutexGuard<'_, RequestLog> {

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use cairn_sql_binder::Bound;
+use cairn_sql_parser::Parameterized;
 use cairn_sql_types::TypeId;
 
 use crate::backend::Backend;
@@ -21,6 +22,7 @@ pub struct PortableStatement {
     bound: Option<Bound>,
     catalog_version: u64,
     literal_formats: Option<u64>,
+    parameterized: Option<Parameterized>,
 }
 
 impl Prepared {
@@ -32,6 +34,7 @@ impl Prepared {
             bound: self.bound.clone(),
             catalog_version: self.catalog_version,
             literal_formats: self.literal_formats,
+            parameterized: self.parameterized.as_deref().cloned(),
         };
         self.portable.get_or_init(|| Arc::new(copy())).clone()
     }
@@ -41,7 +44,8 @@ impl PortableStatement {
     /// Returns the statement for a session of this core. Sessions share it through the plan cache while it is current.
     pub fn instantiate(self: &Arc<Self>, backend: &Backend) -> Rc<Prepared> {
         let is_current = self.catalog_version == backend.catalog_version();
-        let key = is_current.then(|| plan_cache_key(backend, &self.text, &self.types, "portable"));
+        let kind = if self.parameterized.is_some() { "portable simple" } else { "portable" };
+        let key = is_current.then(|| plan_cache_key(backend, &self.text, &self.types, kind));
         let params = self.bound.as_ref().map_or(&[][..], |bound| &bound.params);
         if let Some(cached) = key.as_ref().and_then(|key| cached_plan(backend, key)).filter(|it| it.params() == params)
         {
@@ -49,6 +53,7 @@ impl PortableStatement {
         }
         let mut prepared = Prepared::new(self.text.as_str().into(), self.bound.clone(), self.catalog_version);
         (prepared.literal_formats, prepared.portable) = (self.literal_formats, self.clone().into());
+        prepared.parameterized = self.parameterized.clone().map(Rc::new);
         let prepared = Rc::new(prepared);
         if let Some(key) = key {
             cache_plan(backend, key, &prepared);

@@ -163,6 +163,7 @@ static DEFINITIONS: &[Definition] = &[
         "",
         "Shows cluster.commit_wait in milliseconds, or -1 for auto.",
     )),
+    setting("cairn.replay_transactions", "on", Kind::Bool, "Runs a serializable transaction again after a conflict."),
     setting("cairn.report_shard_map", "off", Kind::Bool, "Reports the shard map's version after each transaction."),
     setting(
         "cairn.single_shard",

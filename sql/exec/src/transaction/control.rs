@@ -28,6 +28,7 @@ use crate::time_travel;
 use crate::transaction::ddl_locks::store_additive_changes;
 use crate::transaction::deferred_triggers::{fire_before_commit, has_deferred_triggers};
 use crate::transaction::notify::{self, PendingNotifications};
+use crate::transaction::replay::holds;
 use crate::transaction::state::{ActiveTransaction, Characteristics, TransactionState, isolation_of};
 use crate::transaction::{deferred, table_locks, timestamps, two_phase};
 
@@ -285,6 +286,10 @@ pub async fn commit_transaction(backend: &mut Backend, client: &mut impl Client)
     if backend.audit.needs_outcome {
         return Box::pin(audit::commit(backend, client)).await;
     }
+    if let Err(error) = backend.transaction.replay.check_not_failed() {
+        abort_transaction(backend, client);
+        return Err(error);
+    }
     // Triggers and cursors come first, because they can run any statement: DDL, or a write on one more shard.
     if (has_deferred_triggers(backend)
         || matches!(backend.state, TransactionState::Block(_)) && backend.dispatcher.has_new_holdable_cursor(backend))
@@ -297,6 +302,12 @@ pub async fn commit_transaction(backend: &mut Backend, client: &mut impl Client)
     if backend.state.active_ref().is_some_and(|active| active.catalog.is_some())
         && let Err(error) =
             store_additive_changes(backend).await.and_then(|()| schema_messages::send_changed_sequences(backend))
+    {
+        abort_transaction(backend, client);
+        return Err(error);
+    }
+    if backend.core.holds.exist()
+        && let Err(error) = holds::wait(backend).await
     {
         abort_transaction(backend, client);
         return Err(error);
@@ -519,8 +530,11 @@ pub fn clean_up_transaction(backend: &mut Backend, committed: bool, client: &mut
     }
 }
 
-/// Discards pending notifications and releases transaction-level advisory locks and a coordinator's table locks.
+/// Discards the replay log and pending notifications, and releases transaction-level advisory locks, a hold and a
+/// coordinator's table locks.
 fn release_transaction_resources(backend: &mut Backend) {
+    backend.transaction.replay.end_transaction();
+    backend.core.holds.end(backend.process);
     table_locks::release(backend);
     if !backend.transaction.pending_notifications.is_empty() {
         backend.transaction.pending_notifications = PendingNotifications::default();

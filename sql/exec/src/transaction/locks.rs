@@ -203,6 +203,8 @@ fn has_row_security(catalog: &Catalog, table: Oid) -> bool {
 /// Waits for a row or table lock.
 pub async fn wait_for_lock(backend: &mut Backend, ticket: Ticket, deadline: Option<Instant>) -> Result<(), SqlError> {
     let granted = backend.core.waits.lock(ticket);
+    // The lock's owner may be waiting for this session's hold.
+    backend.core.holds.end(backend.process);
     // Maintenance ends the wait at `lock_timeout`.
     if backend.core.with_shard(|shard| shard.next_deadline()).is_some() {
         backend.core.services.kick();

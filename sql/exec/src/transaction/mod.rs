@@ -22,6 +22,8 @@ pub(crate) mod old_snapshot;
 pub mod on_reader;
 #[doc(hidden)]
 pub mod partition_locks;
+#[doc(hidden)]
+pub mod replay;
 pub mod savepoint;
 #[doc(hidden)]
 pub mod shard_access;

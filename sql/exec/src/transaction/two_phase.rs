@@ -298,6 +298,7 @@ fn prepare_transaction_future<'a>(
 }
 
 async fn try_prepare_transaction(backend: &mut Backend, gid: &str, client: &mut impl Client) -> Result<(), SqlError> {
+    backend.transaction.replay.check_not_failed()?;
     Box::pin(super::deferred_triggers::fire_before_commit(backend, client)).await?;
     check_deferred_constraints(backend).await?;
     check_preparable(backend, is_distributed_gid(gid))?;

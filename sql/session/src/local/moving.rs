@@ -14,6 +14,7 @@ use cairn_sql_exec::client::Client;
 use cairn_sql_exec::core::replica_sets::PeerConnection;
 use cairn_sql_exec::transaction::handover::{BackendImage, Mobility};
 use cairn_sql_exec::transaction::moving::SessionVariables;
+use cairn_sql_exec::transaction::replay::MovingLog;
 use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_exec::transaction::table_locks::{self, MovingLocks};
 use cairn_sql_exec::transaction::{control, on_reader};
@@ -107,6 +108,7 @@ pub struct MovingSession {
     state: MovingState,
     objects: ObjectImages,
     locks: MovingLocks,
+    log: Option<MovingLog>,
     participants: Vec<(DuplexStream, CancelKey)>,
 }
 
@@ -195,14 +197,16 @@ impl Session {
         let original = original.unwrap_or_else(|| Arc::new(BackendImage::of(backend)));
         let (origin, objects) = (backend.core.own_shard().map(|(name, _)| name), ObjectImages::take(backend));
         on_reader::detach(backend);
+        let log = MovingLog::take(backend);
         let ((state, locks), reads) = (MovingState::take(backend), std::mem::take(&mut backend.consecutive_reads));
-        MovingSession { original, reads, origin, destination, state, objects, locks, participants: Vec::new() }
+        MovingSession { original, reads, origin, destination, state, objects, locks, log, participants: Vec::new() }
     }
 
     /// Continues a session in its copy or its original. An error must fail the transaction, or end the session if it is
     /// FATAL.
     pub fn arrive(&mut self, moving: MovingSession) -> Result<(), SqlError> {
-        let MovingSession { reads, origin, state, objects, locks, participants, original: _, destination: _ } = moving;
+        let MovingSession { reads, origin, state, objects, locks, log, participants, original: _, destination: _ } =
+            moving;
         if origin.is_some() {
             self.movement().policy.last_shard = origin;
         }
@@ -215,7 +219,11 @@ impl Session {
             reader_policy::end_visit(backend, reads);
             locks.restore(backend)
         };
-        state.restore(&mut self.backend, participants.collect(), restore_objects, restore_locks)
+        state.restore(&mut self.backend, participants.collect(), restore_objects, restore_locks)?;
+        if let Some(log) = log {
+            log.restore(&mut self.backend);
+        }
+        Ok(())
     }
 }
 

@@ -203,7 +203,7 @@ impl StatementImage {
 impl PortalImage {
     pub(super) fn of((name, portal): (String, Portal)) -> (Rc<NamedStatement>, Self) {
         let Portal { statement, params, formats, progress, micros, hold: _, _memory: _ } = portal;
-        let formats = (0..formats.count().unwrap_or(1)).map(|at| formats.of(at)).collect();
+        let formats = formats.to_list();
         let is_new = matches!(progress, PortalState::New);
         let rows = if let PortalState::Rows(pending) = progress { Some(pending.rows) } else { None };
         (statement, Self { name, params, formats, is_new, rows, micros })
@@ -211,7 +211,7 @@ impl PortalImage {
 
     pub(super) fn into_portal(self, statement: Rc<NamedStatement>) -> (String, Portal) {
         let Self { name, params, formats, is_new, rows, micros } = self;
-        let formats = if let [all] = formats[..] { Formats::All(all) } else { Formats::Each(formats.into()) };
+        let formats = Formats::from_list(formats);
         let progress = match rows {
             Some(rows) => PortalState::Rows(PendingRows { rows, ..PendingRows::default() }),
             None if is_new => PortalState::New,

@@ -17,8 +17,8 @@ use cairn_sql_exec::pipeline::{self, StatementContext};
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::transaction::explicit_locks;
 use cairn_sql_exec::transaction::handover::{BackendImage, Mobility, has_run_statement};
-use cairn_sql_exec::transaction::on_reader;
 use cairn_sql_exec::transaction::state::TransactionState;
+use cairn_sql_exec::transaction::{on_reader, replay};
 use cairn_sql_types::SqlError;
 use futures::FutureExt;
 
@@ -182,7 +182,8 @@ pub(super) fn run(
         return Err(Failure::Move);
     }
     let (mark, was_idle) = (client.mark(), matches!(backend.state, TransactionState::Idle));
-    match pipeline::run(backend, statement, client).now_or_never() {
+    let is_logged = replay::begin_entry(backend, statement);
+    let done = match pipeline::run(backend, statement, client).now_or_never() {
         Some(Ok(completed)) if admission == Admission::Control => Ok(completed),
         Some(Ok(completed)) if on_reader::complete_read(backend, number) => {
             backend.consecutive_reads = backend.consecutive_reads.saturating_add(1);
@@ -198,5 +199,11 @@ pub(super) fn run(
             on_reader::undo_statement(backend, was_idle);
             Err(Failure::Move)
         }
+    };
+    match done {
+        Ok(_) if is_logged => replay::end_entry(backend, statement, &done, (client, mark)),
+        Err(_) if is_logged => replay::cancel_entry(backend),
+        _ => {}
     }
+    done
 }

@@ -1,0 +1,157 @@
+//! Running the logged statements again, and comparing their answers.
+
+use std::rc::Rc;
+use std::time::Instant;
+
+use cairn_sql_short::Deferrals;
+use cairn_sql_types::SqlError;
+use cairn_txn::Rerun;
+
+use super::answer::{Output, Recorder};
+use super::log::{Entry, Logged, Outcome, begin_execution, end_execution};
+use crate::backend::Backend;
+use crate::client_ref::ClientRef;
+use crate::execute::statements::ResultOptions;
+use crate::failure::Failure;
+use crate::pipeline::{self, StatementContext};
+use crate::settings::{SettingsMark, assign};
+use crate::transaction::savepoint::define_savepoint;
+use crate::transaction::state::TransactionState;
+
+/// The most characters of a statement that an error quotes.
+const QUOTED_CHARS_MAX: usize = 200;
+
+/// A longer replay lets other sessions run in between.
+const STATEMENTS_PER_SLICE: usize = 256;
+
+/// The replays that one statement or commit may still use.
+pub(super) struct Replays {
+    left: u32,
+    deadline: Option<Instant>,
+    /// The error for the client, if they do not help.
+    conflict: SqlError,
+}
+
+/// Why a replay has stopped.
+enum Stop {
+    /// It has met a new conflict.
+    Conflict,
+    /// This statement has given another answer, or has done something that cannot be undone.
+    Differs(Rc<str>),
+    /// It was canceled, or has timed out.
+    Failed(Failure),
+}
+
+impl Replays {
+    pub(super) fn new(count: u32, deadline: Option<Instant>, conflict: SqlError) -> Self {
+        Self { left: count, deadline, conflict }
+    }
+
+    pub(super) fn left(&self) -> u32 {
+        self.left
+    }
+
+    /// Replaces the transaction's execution with a new one that has the same answers. After an error it cannot commit.
+    pub(super) async fn run(&mut self, backend: &mut Backend, client: &mut ClientRef<'_>) -> Result<(), Failure> {
+        let _deadline = backend.share_deadline(self.deadline);
+        let savepoints = backend.state.active_ref().into_iter().flat_map(|active| &active.savepoints);
+        let savepoints: Vec<String> = savepoints.map(|savepoint| savepoint.name.clone()).collect();
+        let (started, last_values) =
+            (backend.settings.eval_mut().statement_start, backend.connection.sequences.get_mut().copy_values());
+        let mut entries = std::mem::take(&mut backend.transaction.replay.entries);
+        let mut repeated = Err(Stop::Conflict);
+        while self.left > 0 && backend.transaction.replay.is_complete && matches!(repeated, Err(Stop::Conflict)) {
+            self.left -= 1;
+            rewind(backend);
+            repeated = repeat(backend, &mut entries, self.deadline, client).await;
+        }
+        backend.settings.eval_mut().statement_start = started;
+        let failure = match repeated {
+            Ok(()) => {
+                backend.transaction.replay.entries = entries;
+                return Ok(());
+            }
+            Err(Stop::Conflict) => self.conflict.clone().into(),
+            Err(Stop::Differs(text)) => self.conflict.clone().detail(describe_difference(&text)).into(),
+            Err(Stop::Failed(failure)) => failure,
+        };
+        // Drivers roll back to a savepoint before they report an error, so the savepoints must still exist.
+        rewind(backend);
+        backend.connection.sequences.get_mut().restore_values(last_values);
+        backend.transaction.replay.forbid();
+        backend.transaction.replay.failure = Some(self.conflict.clone());
+        savepoints.into_iter().try_for_each(|name| define_savepoint(backend, name))?;
+        Err(failure)
+    }
+}
+
+fn describe_difference(text: &str) -> String {
+    let quoted: String = text.trim().chars().take(QUOTED_CHARS_MAX).collect();
+    format!("Another transaction has changed the result of this statement: {quoted}")
+}
+
+/// Returns the session to the start of its transaction. It keeps its modes, its locks, its ID and `now()`.
+fn rewind(backend: &mut Backend) {
+    backend.statement.set_config.take();
+    backend.side_effects.discard();
+    backend.statement.scratch.discard_progress();
+    backend.state = match std::mem::take(&mut backend.state) {
+        TransactionState::Failed(Some(active)) => TransactionState::Block(active),
+        state => state,
+    };
+    backend.transaction.held_tables.forget();
+    if let Some(active) = backend.state.active() {
+        backend.core.with_shard(|shard| Rerun::rewind(shard, &mut active.txn));
+        backend.statement.scratch.roll_back_key_changes(&active.txn);
+        active.savepoints.clear();
+        active.suspended_reads.clear();
+        (active.deferrals, active.deferred_triggers) = (Deferrals::default(), Default::default());
+        active.has_run_statement = false;
+    }
+    backend.transaction.pending_notifications = Default::default();
+    backend.connection.sequences.get_mut().rewind_transaction();
+    // Otherwise an early statement would run with the role or the tenant that a later one has set.
+    for (name, _) in backend.settings.rollback_to(SettingsMark::TRANSACTION_START) {
+        assign::defer_parameter_status(backend, name);
+    }
+    assign::apply_lock_timeout(&backend.settings, &mut backend.state);
+}
+
+async fn repeat(
+    backend: &mut Backend,
+    entries: &mut [Entry],
+    deadline: Option<Instant>,
+    client: &mut ClientRef<'_>,
+) -> Result<(), Stop> {
+    for (number, Entry { statement, formats, execution }) in (1..).zip(entries) {
+        let prepared = match statement {
+            Logged::Local(prepared) => prepared.clone(),
+            Logged::Moved(portable) => portable.instantiate(backend),
+        };
+        if number % STATEMENTS_PER_SLICE == 0 {
+            backend.yield_and_check(deadline).await.map_err(|error| Stop::Failed(error.into()))?;
+        }
+        let (rows_max, describe) = (execution.rows_max, execution.describe);
+        let options = ResultOptions { formats, rows_max, describe, alone: false };
+        let statement = StatementContext { prepared: &prepared, params: &execution.params, options, deadline };
+        backend.settings.eval_mut().statement_start = execution.started;
+        begin_execution(backend, &execution.values);
+        let mut recorder = Recorder::new(client, Output::Repeated);
+        let done = pipeline::run(backend, &statement, &mut recorder).await;
+        let (answer, values) = (recorder.finish(), end_execution(backend));
+        let is_same = Outcome::of(&done).as_ref() == Some(&execution.outcome) && answer.is_same_as(&execution.answer);
+        match done {
+            Ok(_) if is_same && backend.transaction.replay.is_complete => {}
+            Err(_) if is_same && backend.transaction.replay.is_complete => backend.statement_failed(),
+            Err(Failure::Sql(error)) if error.is_isolation_conflict() => return Err(Stop::Conflict),
+            Err(Failure::Sql(error)) if error.fields().fatal || error.state().as_str().starts_with("57") => {
+                return Err(Stop::Failed(error.into()));
+            }
+            // The client never sees a new error, which might show a row that it has not read.
+            _ => return Err(Stop::Differs(prepared.text.clone())),
+        }
+        // A value that this execution has not used is lost, so no later replay can use it twice.
+        execution.values = values;
+    }
+    Ok(())
+}
