@@ -3,9 +3,11 @@
 use std::rc::Rc;
 use std::time::Instant;
 
+use cairn_sql_catalog::Oid;
 use cairn_sql_short::Deferrals;
 use cairn_sql_types::SqlError;
 use cairn_txn::Rerun;
+use rustc_hash::FxHashMap;
 
 use super::answer::{Output, Recorder};
 use super::log::{Entry, Logged, Outcome, begin_execution, end_execution};
@@ -14,7 +16,7 @@ use crate::client_ref::ClientRef;
 use crate::execute::statements::ResultOptions;
 use crate::failure::Failure;
 use crate::pipeline::{self, StatementContext};
-use crate::settings::{SettingsMark, assign};
+use crate::settings::{Settings, SettingsMark, assign};
 use crate::transaction::savepoint::define_savepoint;
 use crate::transaction::state::TransactionState;
 
@@ -54,10 +56,7 @@ impl Replays {
     /// Replaces the transaction's execution with a new one that has the same answers. After an error it cannot commit.
     pub(super) async fn run(&mut self, backend: &mut Backend, client: &mut ClientRef<'_>) -> Result<(), Failure> {
         let _deadline = backend.share_deadline(self.deadline);
-        let savepoints = backend.state.active_ref().into_iter().flat_map(|active| &active.savepoints);
-        let savepoints: Vec<String> = savepoints.map(|savepoint| savepoint.name.clone()).collect();
-        let (started, last_values) =
-            (backend.settings.eval_mut().statement_start, backend.connection.sequences.get_mut().copy_values());
+        let (started, before) = (backend.settings.eval_mut().statement_start, ClientState::of(backend));
         let mut entries = std::mem::take(&mut backend.transaction.replay.entries);
         let mut repeated = Err(Stop::Conflict);
         while self.left > 0 && backend.transaction.replay.is_complete && matches!(repeated, Err(Stop::Conflict)) {
@@ -75,13 +74,41 @@ impl Replays {
             Err(Stop::Differs(text)) => self.conflict.clone().detail(describe_difference(&text)).into(),
             Err(Stop::Failed(failure)) => failure,
         };
-        // Drivers roll back to a savepoint before they report an error, so the savepoints must still exist.
         rewind(backend);
-        backend.connection.sequences.get_mut().restore_values(last_values);
         backend.transaction.replay.forbid();
         backend.transaction.replay.failure = Some(self.conflict.clone());
-        savepoints.into_iter().try_for_each(|name| define_savepoint(backend, name))?;
+        before.restore(backend)?;
         Err(failure)
+    }
+}
+
+/// What a client can still use after a failed replay. Drivers roll back to a savepoint before they report an error.
+struct ClientState {
+    settings: Settings,
+    sequences: (FxHashMap<Oid, i64>, Option<Oid>),
+    savepoints: Vec<(String, SettingsMark)>,
+}
+
+impl ClientState {
+    fn of(backend: &Backend) -> Self {
+        let savepoints = backend.state.active_ref().into_iter().flat_map(|active| &active.savepoints);
+        Self {
+            settings: backend.settings.clone(),
+            sequences: backend.connection.sequences.borrow().copy_values(),
+            savepoints: savepoints.map(|savepoint| (savepoint.name.clone(), savepoint.settings)).collect(),
+        }
+    }
+
+    fn restore(self, backend: &mut Backend) -> Result<(), SqlError> {
+        backend.settings = self.settings;
+        backend.connection.sequences.get_mut().restore_values(self.sequences);
+        for (name, settings) in self.savepoints {
+            define_savepoint(backend, name)?;
+            if let Some(new) = backend.state.active().and_then(|active| active.savepoints.last_mut()) {
+                new.settings = settings;
+            }
+        }
+        Ok(())
     }
 }
 
