@@ -145,7 +145,8 @@ impl Session {
     /// Handles Describe for a statement. Returns its parameter types and result columns.
     pub fn describe_statement(&mut self, name: &str) -> Result<(Arc<[Type]>, Columns), SqlError> {
         let backend = &mut self.backend;
-        let statement = find_statement(backend.session_state.get(), name)?;
+        let objects = backend.session_state.get();
+        let statement = with_current_columns(objects, find_statement(objects, name)?);
         dispatch::check_not_failed(&backend.state, &statement.prepared.borrow())?;
         Ok((statement.params.clone(), statement.columns.clone()))
     }
@@ -317,6 +318,28 @@ fn result_columns(named: &NamedObjects, prepared: &Prepared) -> Columns {
     }
 }
 
+/// Describes an EXECUTE or a FETCH again, because its prepared statement or cursor may have been replaced since Parse.
+#[inline]
+fn with_current_columns(objects: &NamedObjects, statement: Rc<NamedStatement>) -> Rc<NamedStatement> {
+    let names_object = statements::utility_of(&statement.prepared.borrow())
+        .is_some_and(|utility| matches!(utility, Utility::Execute { .. } | Utility::Fetch { .. }));
+    if !names_object {
+        return statement;
+    }
+    let prepared = statement.prepared.borrow().clone();
+    Rc::new(NamedStatement {
+        columns: result_columns(objects, &prepared),
+        prepared: prepared.into(),
+        params: statement.params.clone(),
+        prepared_at: statement.prepared_at,
+        from_sql: None,
+        image: OnceCell::new(),
+        id: OnceCell::new(),
+        description: OnceCell::new(),
+        _memory: MemoryCharge::default(),
+    })
+}
+
 pub(crate) fn find_statement(objects: &NamedObjects, name: &str) -> Result<Rc<NamedStatement>, SqlError> {
     objects.statements.get(name).cloned().ok_or_else(|| {
         let message = match name {
@@ -336,7 +359,7 @@ pub(crate) fn check_bind(
     count: usize,
     result_formats: &Formats,
 ) -> Result<Rc<NamedStatement>, SqlError> {
-    let statement = find_statement(objects, statement_name)?;
+    let statement = with_current_columns(objects, find_statement(objects, statement_name)?);
     dispatch::check_not_failed(transaction, &statement.prepared.borrow())?;
     let wanted = statement.params.len();
     if count != wanted {

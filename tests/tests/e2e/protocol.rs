@@ -3,7 +3,7 @@
 use std::thread;
 
 use cairn_tests::client::{Message, cancel, failure};
-use cairn_tests::frames::{bind, execute, parse, sync};
+use cairn_tests::frames::{bind, bind_binary, describe, execute, parse, parse_as, sync};
 use cairn_tests::tools::require_program;
 use cairn_tests::{Client, Server};
 
@@ -265,4 +265,31 @@ fn a_query_that_ends_at_the_row_limit_is_suspended_on_both_executors() {
             assert_eq!(answers[answers.len() - 2].body, b"SELECT 0\0");
         }
     }
+}
+
+#[test]
+fn a_prepared_fetch_or_execute_describes_its_current_target() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    client.ok("begin; declare c cursor for select 1; prepare p as select 1");
+    for (name, text) in [("f", "fetch 1 from c"), ("e", "execute p")] {
+        client.write(&[parse_as(name, text, &[]), sync()].concat()).expect("sent");
+        assert_eq!(client.outcome(), "ok");
+    }
+    client.ok("close c; deallocate p; declare c cursor for select 1, 2; prepare p as select 1, 2");
+    for name in ["f", "e"] {
+        let messages = [describe(b'S', name), bind_binary("", name, &[]), describe(b'P', ""), execute(0), sync()];
+        client.write(&messages.concat()).expect("sent");
+        let responses = client.read_to_ready().expect("answered");
+        let columns = responses.iter().filter(|it| matches!(it.kind, b'T' | b'D')).map(|it| it.body[1]);
+        assert_eq!(columns.collect::<Vec<_>>(), [2, 2, 2], "{name}");
+    }
+}
+
+#[test]
+fn the_lower_bound_of_between_gives_a_parameter_its_type() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    client.ok("prepare p as select g from generate_series(1, 9) g where g between $1 and $1 + $2");
+    assert_eq!(client.ok("execute p(3, 2)").text(), "3;4;5");
 }

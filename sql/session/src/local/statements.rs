@@ -61,7 +61,8 @@ fn movement(state: &mut Slot<SessionSlot>) -> &mut Movement {
     &mut state.get_mut().movement
 }
 
-pub(super) fn utility_of(prepared: &Prepared) -> Option<&Utility> {
+#[inline]
+pub(crate) fn utility_of(prepared: &Prepared) -> Option<&Utility> {
     match prepared.statement()? {
         Statement::Utility(utility) => Some(utility),
         _ => None,

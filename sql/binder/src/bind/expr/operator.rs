@@ -268,20 +268,19 @@ pub(super) fn bind_between(binder: &mut Binder<'_>, between: &Between, pos: Pos)
     }
     let arg = bind_expr(binder, &between.arg)?;
     let low = bind_expr(binder, &between.low)?;
-    let high = bind_expr(binder, &between.high)?;
-    let one = |binder: &mut Binder<'_>, low: LocatedExpr, high: LocatedExpr| -> Result<Expr, SqlError> {
-        let (from, to) = if between.negated { ("<", ">") } else { (">=", "<=") };
-        let tests = vec![
-            make_operator(binder, from, arg.clone(), low, pos)?,
-            make_operator(binder, to, LocatedExpr { expr: separate_copy(arg.expr.clone())?, pos: arg.pos }, high, pos)?,
-        ];
-        Ok(if between.negated { Expr::Or(tests) } else { Expr::And(tests) })
+    let (from, to) = if between.negated { ("<", ">") } else { (">=", "<=") };
+    let join = |tests: Vec<Expr>| if between.negated { Expr::Or(tests) } else { Expr::And(tests) };
+    let test_upper = |binder: &mut Binder<'_>, bound: LocatedExpr| {
+        make_operator(binder, to, LocatedExpr { expr: separate_copy(arg.expr.clone())?, pos: arg.pos }, bound, pos)
     };
-    let straight = one(binder, low.clone(), high.clone())?;
+    // The first comparison may infer the type of a parameter that the upper bound uses: `BETWEEN $1 AND $1 + $2`.
+    let lower = make_operator(binder, from, arg.clone(), low.clone(), pos)?;
+    let high = bind_expr(binder, &between.high)?;
+    let straight = join(vec![lower, test_upper(binder, high.clone())?]);
     if !between.symmetric {
         return Ok(straight);
     }
-    let swapped = one(binder, high, low)?;
+    let swapped = join(vec![make_operator(binder, from, arg.clone(), high, pos)?, test_upper(binder, low)?]);
     Ok(if between.negated { Expr::And(vec![straight, swapped]) } else { Expr::Or(vec![straight, swapped]) })
 }
 
