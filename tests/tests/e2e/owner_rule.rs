@@ -115,7 +115,7 @@ const COMMANDS: &[(&str, Rule)] = &[
     ("check", Probed(maintenance)),
     ("copy", Probed(a_live_copy)),
     ("move", Probed(a_move)),
-    ("tier transfer-leadership weight", NO_SQL),
+    ("tier transfer-leadership weight cancel-rebalancing", NO_SQL),
 ];
 
 #[test]
