@@ -66,8 +66,8 @@ pub(super) fn use_read_committed(backend: &mut Backend) -> bool {
 /// the snapshot once it holds its locks.
 pub(super) fn use_repeatable_read_for_copy(backend: &mut Backend, prepared: &Prepared, ddl: &Ddl) -> bool {
     let is_copy = matches!(ddl, Ddl::CreateTableAs { query: Some(_), .. } | Ddl::Refresh { query: Some(_), .. });
-    let may_write =
-        prepared.bound.as_ref().is_some_and(|it| it.flags.locking || it.flags.procedures && it.flags.volatile);
+    // Even a STABLE routine can write, by calling a volatile one.
+    let may_write = prepared.bound.as_ref().is_some_and(|bound| bound.flags.locking || bound.flags.procedures);
     let is_serializable = backend.state.active_ref().is_some_and(|it| it.isolation == IsolationLevel::Serializable);
     let is_alone = !backend.in_block() && backend.call_depth() == 0 && !backend.audit.is_in_procedure;
     let is_switched = is_copy
