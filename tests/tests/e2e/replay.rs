@@ -77,13 +77,35 @@ fn volatile_values_are_reused_once() {
     it.begin(&[HARMLESS]);
     let shown =
         it.client.ok("insert into u (at) select clock_timestamp() from generate_series(1, 30) returning *").text();
-    // The replay inserts one row more than the first execution.
-    it.client.ok("do $$ begin insert into u (at) select now() from t; end $$");
+    it.client.ok("insert into u default values");
     it.other.ok("insert into u default values");
     assert_eq!(it.commit_after_conflict(), "ok");
     assert_eq!(it.other.ok("select * from u where id <= 30 order by id").text(), shown);
-    assert_eq!(it.other.ok("select count(*), max(id) from u").text(), "35,35");
-    assert_eq!(it.client.ok("select currval('u_id_seq')").value(), "35");
+    assert_eq!(it.other.ok("select count(*), max(id) from u").text(), "32,32");
+    assert_eq!(it.client.ok("select currval('u_id_seq')").value(), "31");
+}
+
+#[test]
+fn a_row_that_follows_a_newer_one_gets_a_newer_id() {
+    let mut it = Fixture::new();
+    let append = "insert into t (n) select n + 10 from t order by id desc limit 1";
+    for (returning, state, newest) in [("", "ok", "20"), ("returning id", "40001", "30")] {
+        it.begin(&[&format!("{append} {returning}")]);
+        it.other.ok(append);
+        it.client.ask("commit");
+        assert_eq!(it.client.outcome(), state);
+        assert_eq!(it.other.ok("select n from t order by id desc limit 1").value(), newest);
+    }
+}
+
+#[test]
+fn a_copy_that_calls_a_routine_stays_serializable() {
+    let mut it = Fixture::new();
+    it.other.ok("create function writes() returns text language plpgsql as $$ begin
+            insert into log (what) values (current_setting('transaction_isolation')); return ''; end $$;
+        create function wrapper() returns text stable language plpgsql as $$ begin return writes(); end $$");
+    it.client.ok("create table copy as select wrapper()");
+    assert_eq!(it.log(), "serializable");
 }
 
 #[test]
@@ -120,6 +142,7 @@ fn an_irreversible_statement_prevents_a_replay() {
         "select pg_advisory_lock(1)",
         "select lo_creat(-1)",
         "execute p",
+        "select set_config('client_min_messages', 'error', true)",
     ] {
         it.begin(&[HARMLESS, irreversible, "insert into log (what) values ('a')"]);
         assert_eq!(it.commit_after_conflict(), "40001", "{irreversible}");

@@ -9,6 +9,7 @@ use cairn_engine_api::KeyRange;
 use super::Shard;
 use crate::mode::{Access, Isolation};
 use crate::txn::{Statement, Txn};
+use crate::writeset::WriteMark;
 
 /// A shard's operations for transactions that their session can repeat.
 #[derive(Debug)]
@@ -53,6 +54,16 @@ impl Rerun {
         (state.statements, state.statement) = (0, Statement::default());
         shard.close_reads(state);
         shard.take_snapshot(state);
+    }
+
+    /// Undoes the writes since `mark`. The caller must rewind the transaction before it uses it again.
+    pub fn truncate_writes(txn: &mut Txn, mark: WriteMark) {
+        txn.state_mut().writes.rollback(mark);
+    }
+
+    /// Iterates over the buffered writes in key order. `None` is a deletion.
+    pub fn writes(txn: &Txn) -> impl Iterator<Item = (SpaceId, &[u8], Option<&[u8]>)> {
+        txn.state().writes.iter()
     }
 
     /// Returns the spaces that the transaction has read.

@@ -307,6 +307,7 @@ pub async fn commit_transaction(backend: &mut Backend, client: &mut impl Client)
         return Err(error);
     }
     if backend.core.holds.exist()
+        && backend.state.active_ref().is_some_and(|active| active.txn.has_writes())
         && let Err(error) = holds::wait(backend).await
     {
         abort_transaction(backend, client);

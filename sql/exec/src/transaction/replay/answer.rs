@@ -48,7 +48,7 @@ impl Answer {
         }
     }
 
-    fn append_bytes(&mut self, bytes: &[u8]) {
+    pub(super) fn append_bytes(&mut self, bytes: &[u8]) {
         match self {
             Self::Verbatim(kept) if kept.len() + bytes.len() <= VERBATIM_BYTES_MAX => kept.extend_from_slice(bytes),
             Self::Verbatim(kept) => {

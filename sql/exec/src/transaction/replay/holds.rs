@@ -53,12 +53,19 @@ pub(super) fn begin(backend: &Backend) {
     backend.core.holds.open.borrow_mut().push(Hold { process: backend.process, spaces, until });
 }
 
-/// Waits until no other session holds a table that the running transaction has written.
+/// Waits until no other session holds a table that the running transaction has written. A transaction waits only once,
+/// and leaves half of its `statement_timeout` for the commit.
 #[inline(never)]
-pub(crate) fn wait(backend: &Backend) -> BoxFuture<'_, Result<(), SqlError>> {
+pub(crate) fn wait(backend: &mut Backend) -> BoxFuture<'_, Result<(), SqlError>> {
     Box::pin(async move {
+        if std::mem::replace(&mut backend.transaction.replay.has_waited, true) {
+            return Ok(());
+        }
+        let backend = &*backend;
         let (core, Some(active)) = (&backend.core, backend.state.active_ref()) else { return Ok(()) };
-        let (limit, deadline) = (core.instant() + HOLD_TIME_MAX, backend.statement_deadline());
+        let began = core.instant();
+        let time_left = backend.statement_deadline().map(|deadline| deadline.saturating_duration_since(began));
+        let limit = began + time_left.map_or(HOLD_TIME_MAX, |left| HOLD_TIME_MAX.min(left / 2));
         let blocks = |hold: &&Hold| hold.process != backend.process && Rerun::writes_any(&active.txn, &hold.spaces);
         loop {
             let now = core.instant();
@@ -67,7 +74,7 @@ pub(crate) fn wait(backend: &Backend) -> BoxFuture<'_, Result<(), SqlError>> {
             let Some(until) = until.filter(|until| *until > now) else { return Ok(()) };
             // The other session may be waiting for this one's hold.
             core.holds.end(backend.process);
-            let _ = backend.interruptible(deadline, core.timeout(until - now, core.holds.ended.notified())).await?;
+            let _ = backend.interruptible(None, core.timeout(until - now, core.holds.ended.notified())).await?;
         }
     })
 }

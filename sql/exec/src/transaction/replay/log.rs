@@ -8,14 +8,15 @@ use std::sync::Arc;
 
 use cairn_sql_binder::tree::Statement;
 use cairn_sql_binder::utility::{IsolationLevel, Utility};
+use cairn_sql_types::encoding::Encoding;
 use cairn_sql_types::memory_quota::MemoryCharge;
 use cairn_sql_types::{Datum, SqlError, footprint};
-use cairn_txn::Access;
+use cairn_txn::{Access, WriteMark};
 
 use super::answer::Answer;
 use super::values::LoggedValue;
 use crate::backend::Backend;
-use crate::client::{Format, Formats};
+use crate::client::{Format, Formats, Severity};
 use crate::execute::statements::Completed;
 use crate::failure::Failure;
 use crate::pipeline::{Needs, StatementContext};
@@ -92,8 +93,14 @@ pub(crate) struct ReplayLog {
     /// Whether a statement is running that the log contains, or will contain.
     pub(super) is_in_statement: bool,
     pub(super) entries: Vec<Entry>,
+    /// The end of the logged statements' writes.
+    pub(super) writes: WriteMark,
+    /// The settings with which the connection has encoded the answers. A replay uses the current ones.
+    output_settings: Option<(Encoding, Severity)>,
     bytes: usize,
     memory: MemoryCharge,
+    /// Whether the commit has waited for holds. A second wait would follow its validation.
+    pub(super) has_waited: bool,
     /// The error of a replay that has discarded the transaction's writes. ROLLBACK TO must not recover from it.
     pub(super) failure: Option<SqlError>,
 }
@@ -112,7 +119,7 @@ impl ReplayLog {
     #[inline]
     pub(crate) fn end_transaction(&mut self) {
         self.forbid();
-        self.failure = None;
+        (self.failure, self.has_waited) = (None, false);
     }
 
     /// Fails if a replay has discarded the transaction's writes.
@@ -155,11 +162,9 @@ pub fn check_statement(backend: &mut Backend, statement: &Statement) {
             // A savepoint ends the modes that were set after it.
             Begin { .. } | SetTransaction(_) => backend.state.active_ref().is_none_or(|it| it.savepoints.is_empty()),
             Prepare { .. } | Deallocate(_) => backend.call_depth() == 0 && !backend.audit.is_in_procedure,
-            // A replay encodes its answers with the connection's current values of these.
-            Set { name, .. } | Reset(Some(name)) => !matches!(&**name, "client_encoding" | "client_min_messages"),
             Do(_) | Call(_) | Commit { .. } | Rollback { .. } | Savepoint(_) | RollbackTo(_) | Release(_) => true,
             SetConstraints { .. } | SetSessionCharacteristics(_) | Show(_) | LockTable { .. } => true,
-            Listen(_) | Unlisten(_) | Notify { .. } => true,
+            Set { .. } | Reset(_) | Listen(_) | Unlisten(_) | Notify { .. } => true,
             _ => false,
         },
         _ => true,
@@ -169,8 +174,15 @@ pub fn check_statement(backend: &mut Backend, statement: &Statement) {
     }
 }
 
+#[inline]
+fn output_settings(backend: &Backend) -> Option<(Encoding, Severity)> {
+    Some((backend.encoding(), backend.settings.decoded().min_messages))
+}
+
 fn begin_log(backend: &mut Backend) {
     backend.transaction.replay.forbid();
+    (backend.transaction.replay.output_settings, backend.transaction.replay.writes) =
+        (output_settings(backend), WriteMark::default());
     backend.transaction.replay.is_complete =
         backend.settings.decoded().replays_transactions && !backend.core.has_remote_tiers();
     backend.connection.sequences.get_mut().mark_transaction();
@@ -209,7 +221,9 @@ pub(super) fn begin_execution(backend: &mut Backend, values: &[LoggedValue]) {
 #[inline]
 pub(super) fn end_execution(backend: &mut Backend) -> Vec<LoggedValue> {
     backend.transaction.replay.is_in_statement = false;
-    if backend.side_effects.take_is_irreversible() {
+    if backend.side_effects.take_is_irreversible()
+        || backend.transaction.replay.output_settings != output_settings(backend)
+    {
         backend.transaction.replay.forbid();
     }
     let sequences = backend.connection.sequences.get_mut();
@@ -252,6 +266,7 @@ pub(super) fn append(
         _ => !matches!(answer, Answer::Unknown),
     };
     let log = &mut backend.transaction.replay;
+    log.writes = active.txn.write_mark();
     let Some(outcome) = Outcome::of(done).filter(|_| log.is_complete && is_validated && can_follow) else {
         return log.forbid();
     };

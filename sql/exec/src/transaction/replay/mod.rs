@@ -25,7 +25,6 @@ pub(crate) use self::log::ReplayLog;
 pub use self::log::{MovingLog, begin_entry, cancel_entry, check_statement};
 use self::log::{begin_execution, end_execution, utility_of};
 use self::repeat::Replays;
-use self::values::LoggedValue;
 use crate::backend::Backend;
 use crate::client::Client;
 use crate::client_ref::ClientRef;
@@ -63,7 +62,7 @@ pub async fn run(
     if !recorder.has_flushed()
         && let Some(conflict) = find_conflict(backend, statement, &done)
     {
-        return retry_statement(backend, statement, (conflict, values), mark, ClientRef::new(client)).await;
+        return retry_statement(backend, statement, conflict, mark, ClientRef::new(client)).await;
     }
     log::append(backend, statement, &done, (recorder.finish(), values));
     done
@@ -133,7 +132,7 @@ fn find_conflict(
 fn retry_statement<'a>(
     backend: &'a mut Backend,
     statement: &'a StatementContext<'_>,
-    (conflict, mut values): (SqlError, Vec<LoggedValue>),
+    conflict: SqlError,
     mark: usize,
     mut client: ClientRef<'a>,
 ) -> BoxFuture<'a, Result<Completed, Failure>> {
@@ -150,10 +149,10 @@ fn retry_statement<'a>(
                 holds::begin(backend);
             }
             replays.run(backend, &mut client).await?;
-            begin_execution(backend, &values);
+            begin_execution(backend, &[]);
             let mut recorder = Recorder::new(&mut client, Output::Recorded);
             let done = pipeline::run(backend, statement, &mut recorder).await;
-            values = end_execution(backend);
+            let values = end_execution(backend);
             if replays.left() == 0 || recorder.has_flushed() || find_conflict(backend, statement, &done).is_none() {
                 log::append(backend, statement, &done, (recorder.finish(), values));
                 // Its commit follows directly, and must not begin a new series of replays.

@@ -9,7 +9,7 @@ use cairn_sql_types::SqlError;
 use cairn_txn::Rerun;
 use rustc_hash::FxHashMap;
 
-use super::answer::{Output, Recorder};
+use super::answer::{Answer, Output, Recorder};
 use super::log::{Entry, Logged, Outcome, begin_execution, end_execution};
 use crate::backend::Backend;
 use crate::client_ref::ClientRef;
@@ -58,11 +58,19 @@ impl Replays {
         let _deadline = backend.share_deadline(self.deadline);
         let (started, before) = (backend.settings.eval_mut().statement_start, ClientState::of(backend));
         let mut entries = std::mem::take(&mut backend.transaction.replay.entries);
+        let mut writes = entries.iter().any(|entry| !entry.execution.values.is_empty()).then(|| logged_writes(backend));
         let mut repeated = Err(Stop::Conflict);
         while self.left > 0 && backend.transaction.replay.is_complete && matches!(repeated, Err(Stop::Conflict)) {
             self.left -= 1;
             rewind(backend);
             repeated = repeat(backend, &mut entries, self.deadline, client).await;
+            // Other rows need new volatile values: see `values`.
+            if repeated.is_ok() && writes.take_if(|writes| !writes.is_same_as(&logged_writes(backend))).is_some() {
+                repeated = Err(Stop::Conflict);
+            }
+            if writes.is_none() && repeated.is_err() {
+                entries.iter_mut().for_each(|entry| entry.execution.values.clear());
+            }
         }
         backend.settings.eval_mut().statement_start = started;
         let failure = match repeated {
@@ -110,6 +118,20 @@ impl ClientState {
         }
         Ok(())
     }
+}
+
+/// Returns the writes of the logged statements, and undoes those of the statement that has met the conflict.
+fn logged_writes(backend: &mut Backend) -> Answer {
+    let (mut digest, Some(active)) = (Answer::default(), backend.state.active()) else { return Answer::Unknown };
+    Rerun::truncate_writes(&mut active.txn, backend.transaction.replay.writes);
+    for (space, key, row) in Rerun::writes(&active.txn) {
+        for number in [u64::from(space.0), key.len() as u64, row.map_or(u64::MAX, |row| row.len() as u64)] {
+            digest.append_bytes(&number.to_le_bytes());
+        }
+        digest.append_bytes(key);
+        digest.append_bytes(row.unwrap_or_default());
+    }
+    digest
 }
 
 fn describe_difference(text: &str) -> String {
@@ -180,5 +202,6 @@ async fn repeat(
         // A value that this execution has not used is lost, so no later replay can use it twice.
         execution.values = values;
     }
+    backend.transaction.replay.writes = backend.state.active_ref().map(|it| it.txn.write_mark()).unwrap_or_default();
     Ok(())
 }

@@ -1,7 +1,10 @@
 //! The results of a statement's volatile calls. A replay reuses them, so that `RETURNING id` gives the same answer.
 //!
-//! A new value is always correct, because the answers are compared. A value that is used twice is not, so each logged
-//! value is handed out once per execution, and is not put back when a statement restarts.
+//! A new value is always correct, because the answers are compared. A reused one has two conditions:
+//!
+//! - It is handed out once per execution, and is not put back when a statement restarts.
+//! - The transaction writes the same rows as before. The value is older than the new snapshot, so a ledger entry that
+//!   is computed from the newest entry would otherwise get an ID or a time below that entry's.
 
 use std::collections::VecDeque;
 
