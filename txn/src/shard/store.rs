@@ -322,7 +322,8 @@ fn apply_in_groups<'a>(
             run.push_ops(code, &mut ops);
             ends.push(ops.len());
         }
-        let (mut batches, mut start): (SmallVec<[(&[Op<'_>], Stamp); 16]>, usize) = (SmallVec::new(), 0);
+        let mut batches: SmallVec<[(&[Op<'_>], Stamp); 16]> = SmallVec::new();
+        let mut start: usize = 0;
         for (run, end) in group.iter().zip(&ends) {
             batches.push((&ops[std::mem::replace(&mut start, *end)..*end], synced.stamp(run)));
         }

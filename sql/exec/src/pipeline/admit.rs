@@ -114,7 +114,8 @@ fn allows_immediate(backend: &Backend, prepared: &Prepared) -> bool {
 fn point_read_plan(backend: &Backend, prepared: &Prepared, params: &[Datum]) -> Option<Rc<ShortPlan>> {
     let (core, durable) = (&backend.core, backend.core.waits.durable_index());
     let is_allowed = !explicit_locks::may_block(core, backend.database.oid, prepared)
-        && !(prepared.escalation_backoff.is_active() || prepared.point_read_backoff.consume())
+        && !prepared.escalation_backoff.is_active()
+        && !prepared.point_read_backoff.consume()
         && core.last_decision.get() <= durable
         && fence::check(backend, prepared).is_ok()
         && shard_access::check_statement(backend, prepared).is_ok()

@@ -79,7 +79,7 @@ impl Transaction {
     fn advance(&mut self, client: &mut Client) -> Result<(), String> {
         let at = self.answers.len();
         if self.steps[at].is_empty() {
-            let is_undone = error_of(&self.answers[at - 1]).is_some() || at % 3 == 0;
+            let is_undone = error_of(&self.answers[at - 1]).is_some() || at.is_multiple_of(3);
             (if is_undone { "rollback to s" } else { "release s" }).clone_into(&mut self.steps[at]);
         }
         let answer = exchange(client, &self.steps[at], self.is_extended);
