@@ -5,7 +5,8 @@ use std::thread;
 use cairn_tests::{Client, Server};
 
 fn start(engine: &str) -> (Server, Client, Client) {
-    let server = Server::start(&["instance.cores=1"]);
+    // A replay would hide what validation does.
+    let server = Server::start(&["instance.cores=1", "settings.cairn.replay_transactions=off"]);
     let (mut client, other) = (server.connect(), server.connect());
     client.ok(&format!("create table t (id int primary key, a int, b int) using {engine}; create table log (n int)"));
     client.ok("insert into t select 2 * i, 0, 0 from generate_series(1, 10) i");

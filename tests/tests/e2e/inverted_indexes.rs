@@ -430,7 +430,7 @@ fn a_search_resumes_after_reads_from_disk() {
 
 #[test]
 fn a_match_that_the_index_proves_does_not_read_the_document() {
-    let server = Server::start(&[]);
+    let server = Server::start(&["settings.cairn.replay_transactions=off"]);
     let (mut reader, mut writer) = (server.connect(), server.connect());
     for engine in ENGINES {
         create_items(&mut writer, engine);

@@ -38,8 +38,7 @@ fn answers_are_those_of_postgresql_memtx_extended() {
 
 #[test]
 fn answers_are_those_of_postgresql_without_fast_paths() {
-    let server = Server::start(&[]);
-    server.connect().ok("alter role postgres set cairn.fast_paths = off");
+    let server = Server::start(&["settings.cairn.fast_paths=off"]);
     assert_eq!(server.connect().ok("show cairn.fast_paths").text(), "off");
     compare(|| server.connect(), "memtx", "auto", &part(2));
     compare(|| server.connect(), "memtx", "extended", &part(4));
