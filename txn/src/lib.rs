@@ -71,7 +71,7 @@
 //!   [decides](Shard::decide) each shard's part.
 //! - There is no lock escalation: each locked key costs about 200 bytes until the transaction ends.
 //! - PostgreSQL's SSI accepts some schedules that backward validation rejects. There, a reader whose row was
-//!   overwritten can still be ordered before the writer; in Cairn it fails with 40001 if it also writes.
+//!   overwritten can still be ordered before the writer; in Cairn it fails validation if it also writes.
 //! - Engines store and garbage-collect the versions. [`Shard::watermark`] determines which they may remove.
 //!
 //! Reading order: `txn`, `readset` and `writeset` (one transaction), `locks`, `record`, `run` and `window` (recent

@@ -116,7 +116,7 @@ impl TwoPhaseCommit {
     async fn give_up(mut self) -> Option<Outcome> {
         let core = self.core.clone();
         // A resolver may find all parts prepared and commit. Only the primary can order the abort before that, so no
-        // other participant may hear of it first.
+        // other participant may receive it first.
         assert_eq!(*self.parts[0].replica_set, *self.shards[0], "the first participant is the primary");
         let abort = Request::Decide { gid: self.running.gid.clone(), outcome: Outcome::Abort, durably: true };
         let reply = send_decision(&self.core, &mut self.parts[0], &abort);
@@ -154,7 +154,7 @@ impl TwoPhaseCommit {
         let ballot = self.prepare(backend, Vec::new(), Duration::ZERO).await;
         let votes = ballot.votes.iter().copied().chain([Vote::Prepared(at.0)]);
         let Some(outcome @ Outcome::Commit(_)) = rules::count_votes(votes) else {
-            // The abort is durable before anyone hears of it. Otherwise the next leader could find all parts prepared.
+            // The abort is durable before it is announced. Otherwise the next leader could find all parts prepared.
             let logged = async { core.wait_until_durable(shard::apply(&core, own.number, Outcome::Abort)?).await };
             logged.await.map_err(|error| unknown_outcome_error(&error))?;
             self.deliver(Outcome::Abort, LogIndex::ZERO).await;

@@ -7,7 +7,7 @@ use cairn_sim_tiers::swarm::{Coordinators, Swarm};
 use cairn_sim_tiers::time::{MICRO, SECOND};
 use cairn_sim_tiers::world::COORDINATOR;
 
-/// Returns the answer to `query` in a block that began before `ddl`, on a follower that has not heard of it.
+/// Returns the answer to `query` in a block that began before `ddl`, on a follower that has not applied it.
 fn read_behind(ddl: &'static [&'static str], query: &'static str, is_replicated: bool) -> Result<String, String> {
     let swarm = Swarm {
         coordinators: Coordinators::Everywhere,
