@@ -21,6 +21,8 @@ pub(crate) const STALL: Duration = Duration::from_secs(2);
 /// The pause between two surveys. One asks every member, so in a large cluster the pause grows with the replica sets.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
 const SURVEY_INTERVAL_PER_SET: Duration = Duration::from_millis(200);
+/// A new leader waits at most this long.
+const FIRST_SURVEY_DELAY: Duration = Duration::from_secs(1);
 
 /// When a member's disk was last seen to have stalled.
 #[derive(Default)]
@@ -127,11 +129,21 @@ impl PeerListener {
     pub(crate) async fn survey(self: Rc<Self>) {
         loop {
             let sets = self.replica.core().map_or(0, |core| core.replica_sets().len() as u32);
-            sleep(SURVEY_INTERVAL.max(SURVEY_INTERVAL_PER_SET * sets)).await;
+            let due = Instant::now() + SURVEY_INTERVAL.max(SURVEY_INTERVAL_PER_SET * sets);
+            let is_new_leader = || self.database.is_none() && self.replica.core().is_some_and(|it| !it.has_health());
+            loop {
+                sleep(FIRST_SURVEY_DELAY).await;
+                if Instant::now() >= due || is_new_leader() {
+                    break;
+                }
+            }
             let mut survey = Survey::default();
             if self.database.is_none() && self.replica.core().is_some() {
                 let mut status = self.status(true).await;
                 status.collect_machines(&self.credentials).await;
+                if let Some(core) = self.replica.core() {
+                    core.set_health(status.health_report());
+                }
                 survey = Survey {
                     machines: status.machine_vitals().collect(),
                     unavailable_sets: status.unavailable_sets().collect(),

@@ -14,6 +14,7 @@ use cairn_sql_catalog::replica_sets::{JoiningInstance, Release, SetAssignment};
 use cairn_sql_catalog::spaces::{COUNTERS, SEQUENCES};
 use cairn_sql_catalog::system::cluster::Rebalancing;
 use cairn_sql_catalog::system::cluster::ReplicaSetContents;
+use cairn_sql_catalog::system::health::HealthReport;
 use cairn_sql_catalog::system::unbuilt_indexes::reindex_commands;
 use cairn_sql_distributed::participant::replica_sets;
 use cairn_sql_distributed::remote::Distributed;
@@ -343,6 +344,18 @@ impl Core {
     /// Returns the tiers whose rows are moving or due to move.
     pub fn rebalancing(&self) -> Vec<Rebalancing> {
         progress::rebalancing(&self.inner)
+    }
+
+    /// Sets what `cairn_health` shows.
+    #[doc(hidden)]
+    pub fn set_health(&self, report: HealthReport) {
+        self.inner.health.replace(Some(report));
+    }
+
+    /// Returns whether [`Self::set_health`] has been called.
+    #[doc(hidden)]
+    pub fn has_health(&self) -> bool {
+        self.inner.health.borrow().is_some()
     }
 
     /// Returns the lines of `cairn status` about rebalancing.

@@ -111,6 +111,7 @@ impl Dispatcher for SessionDispatcher {
             activity::statement(name, &text, it.prepared_at, &types, it.from_sql.is_some())
         });
         snapshot.insert(activity::STATEMENTS, prepared.collect());
+        snapshot.insert(cairn_sql_catalog::system::health::VIEW, crate::health::rows(&backend.core));
     }
 
     fn call_large_object_function<'a>(

@@ -40,6 +40,7 @@ mod dispatcher;
 mod engine_trace;
 mod expiry;
 mod function_call;
+mod health;
 #[doc(hidden)]
 pub mod lending;
 mod local;
@@ -78,6 +79,8 @@ pub use cairn_sql_catalog::spaces::{SYSTEM_ENGINE, stores_tables};
 pub use cairn_sql_catalog::system::cluster::{
     InstanceOverview, Rebalancing, ReplicaSetContents, ReplicaSetOverview, instance_uuid,
 };
+#[doc(hidden)]
+pub use cairn_sql_catalog::system::health::{HealthProblem, HealthReport};
 pub use cairn_sql_distributed::query::fast_path::FastPathOutcome;
 pub use cairn_sql_distributed::transaction::backup_point::BackupPoint;
 #[doc(hidden)]

@@ -1,5 +1,6 @@
-//! Health assessment of a cluster. The text report, the JSON report and `cairn status --check` all derive from it.
+//! Health assessment of a cluster. The reports of `cairn status`, the metrics and `cairn_health` all derive from it.
 
+use cairn_sql_session::{HealthProblem, HealthReport};
 use serde::Serialize;
 
 use super::{Instance, Status};
@@ -33,6 +34,20 @@ impl Status {
             |set: &Status| set.own_health().min(if set.holds_no_rows { Health::Degraded } else { Health::Unavailable });
         let others = self.cluster_problems().map(|problem| problem.health);
         self.replica_sets().map(of_set).chain(others).max().unwrap_or(Health::Healthy)
+    }
+
+    /// Returns the health of the cluster with all its problems.
+    pub(crate) fn health_report(&self) -> HealthReport {
+        let problem = |replicaset, Problem { code, message, .. }| HealthProblem { code, replicaset, message };
+        let of_sets =
+            self.named_replica_sets().filter_map(|(name, set)| Some(problem(Some(name), set.problem(&self.sets)?)));
+        let problems = of_sets.chain(self.cluster_problems().map(|found| problem(None, found))).collect();
+        let state = match self.health() {
+            Health::Healthy => "healthy",
+            Health::Degraded => "degraded",
+            Health::Unavailable => "unavailable",
+        };
+        HealthReport { state, problems }
     }
 
     /// Returns the health of this replica set alone. A stalled disk that it can spare is listed as its machine's problem.
@@ -89,11 +104,8 @@ impl Status {
     }
 
     fn rebalancing_problems(&self) -> impl Iterator<Item = Problem> {
-        self.rebalancing.iter().filter(|tier| tier.state == "failed").map(|tier| Problem {
-            code: "rebalancing_failed",
-            health: Health::Degraded,
-            message: format!("Rebalancing of tier {} fails and is being retried.", tier.tier),
-        })
+        let failed = self.rebalancing.iter().filter_map(HealthProblem::of_rebalancing);
+        failed.map(|HealthProblem { code, message, .. }| Problem { code, health: Health::Degraded, message })
     }
 
     fn leaderless(&self) -> Problem {

@@ -4,7 +4,6 @@ use std::fmt::Write;
 
 use serde_json::{Map, Value, json};
 
-use super::health::Problem;
 use super::machines::{Machine, MachineReport};
 use super::{Instance, Status, UNKNOWN, copies};
 use crate::links::host_of;
@@ -73,16 +72,7 @@ impl Status {
 
     /// Returns the document of `cairn status --json`.
     pub(crate) fn to_json(&self) -> String {
-        let problem = |set: Option<String>, Problem { code, message, .. }| {
-            json!({
-                "code": code,
-                "replicaset": set,
-                "message": message,
-            })
-        };
-        let of_sets =
-            self.named_replica_sets().filter_map(|(name, set)| Some(problem(Some(name), set.problem(&self.sets)?)));
-        let problems: Vec<Value> = of_sets.chain(self.cluster_problems().map(|found| problem(None, found))).collect();
+        let health = self.health_report();
         let sets = self.named_replica_sets().enumerate().map(|(position, (name, set))| {
             let has_leader = !set.leader.is_empty();
             json!({
@@ -110,8 +100,8 @@ impl Status {
         let document = json!({
             "version": JSON_VERSION,
             "cluster": self.cluster,
-            "state": self.health(),
-            "problems": problems,
+            "state": health.state,
+            "problems": health.problems,
             "replicasets": sets.collect::<Vec<_>>(),
             "rebalancing": rebalancing.collect::<Vec<_>>(),
             "notes": self.all_notes(),

@@ -49,6 +49,25 @@ test("the console shows the new leader without a reload", async (t) => {
   assert.equal(loads, 0);
 });
 
+test("a replica set that needs a stalled disk is unavailable, as in cairn status", async (t) => {
+  const primary = await startMember(t, "primary", ["-c", "cluster.tier.hot.replication_factor=1"]);
+  const options = ["--instance-name", "sick", "--tier", "hot", "--peer", `127.0.0.1:${primary.ports.peer}`];
+  const sick = await Server.start(options, { isMember: true, hasFaults: true });
+  t.after(() => sick.remove());
+  await eventually(() => primary.query("CREATE TABLE orders (id int PRIMARY KEY) DISTRIBUTED BY (id) IN TIER hot"));
+  const page = await signIn(t, primary);
+  await shows(page, "All is well");
+
+  sick.setDiskStalled(true);
+  const insert = primary.query("INSERT INTO orders VALUES (1)").catch(() => []);
+  await shows(page.getByRole("banner"), "Unavailable");
+  await shows(page, "hot/1: Commits wait for a stalled disk, which the majority needs: sick.");
+  await shows(page, "The disk of sick has completed no sync");
+  sick.setDiskStalled(false);
+  await insert;
+  await shows(page, "All is well");
+});
+
 test("the console follows a bucket move and the loss of a replica set", async (t) => {
   const primary = await startMember(t, "primary", ["-c", "cluster.tier.hot.replication_factor=1"]);
   await startMember(t, "first", ["--tier", "hot"], primary);
@@ -78,7 +97,8 @@ test("the console follows a bucket move and the loss of a replica set", async (t
   await visit(page, "Topology");
 
   await second.kill();
-  await shows(page, "Replica set hot/2 has no leader");
+  await shows(page, "hot/2: Not reached: second. No instance responds.");
+  await shows(page.getByRole("banner"), "Unavailable");
   await visit(page, "Tables");
   await shows(rowOf(page, "Tables", "orders"), "2 replica sets of tier hot by (id)");
 });

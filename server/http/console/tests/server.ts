@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -49,6 +49,7 @@ export class Server {
   private readonly directory = mkdtempSync(join(tmpdir(), "cairn-console-"));
   private process?: ChildProcess;
   private log = "";
+  private faultVariables = {};
 
   private constructor(
     private readonly options: string[],
@@ -56,11 +57,28 @@ export class Server {
   ) {}
 
   /** Starts a server that requires passwords. A cluster member also listens for its peers. */
-  static async start(options: string[] = [], { isMember = false } = {}): Promise<Server> {
+  static async start(options: string[] = [], { isMember = false, hasFaults = false } = {}): Promise<Server> {
     const ports = { http: await freePort(), pg: await freePort(), peer: await freePort() };
     const server = new Server(isMember ? [...options, "--listen", `127.0.0.1:${ports.peer}`] : options, ports);
+    if (hasFaults) server.preloadFaults();
     await server.run();
     return server;
+  }
+
+  /** Builds the fault injection library of the end-to-end tests. It cannot intercept io_uring. */
+  private preloadFaults() {
+    const library = join(this.directory, "faults.so");
+    execFileSync("cc", ["-shared", "-fPIC", "-o", library, "faults.c", "-ldl"]);
+    this.faultVariables = { LD_PRELOAD: library, FAULT_PLAN: join(this.directory, "fault_plan") };
+    this.options.push("-c", "instance.wal.device=portable");
+  }
+
+  /** Blocks or releases every sync of a server that was started with `hasFaults`. */
+  setDiskStalled(isStalled: boolean) {
+    const plan = join(this.directory, "fault_plan");
+    if (!isStalled) return rmSync(plan);
+    writeFileSync(`${plan}.new`, "sync stall 1 0 *\n");
+    renameSync(`${plan}.new`, plan);
   }
 
   get url(): string {
@@ -82,7 +100,7 @@ export class Server {
     // The server would read these variables as its configuration.
     const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("CAIRN_")));
     const child = spawn(binary, ["run", "--data-dir", join(this.directory, "data"), ...flags, ...this.options], {
-      env,
+      env: { ...env, ...this.faultVariables },
     });
     process.once("exit", () => child.kill("SIGKILL"));
     [this.process, this.log] = [child, ""];

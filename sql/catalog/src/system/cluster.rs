@@ -63,6 +63,7 @@ pub(super) static RELATIONS: &[SystemRelation] = &[
     with_rows(PG_STAT_REPLICATION, SystemRows::Session),
     with_rows(CAIRN_TABLE, SystemRows::Catalog(tables)),
     with_rows(CAIRN_SHARE, SystemRows::Session),
+    with_rows(super::columns::CAIRN_HEALTH, SystemRows::Session),
 ];
 
 /// Builds the rows of `cairn_table`, which shows where each table is stored.

@@ -21,6 +21,8 @@ mod extended_statistics;
 mod extensions;
 pub(crate) mod fixed;
 #[doc(hidden)]
+pub mod health;
+#[doc(hidden)]
 pub mod index_progress;
 mod indexes;
 mod information;

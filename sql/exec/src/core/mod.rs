@@ -40,6 +40,7 @@ use cairn_sql_catalog::cumulative::{CoreStatistics, CumulativeStatistics};
 use cairn_sql_catalog::sequence::Sequences;
 use cairn_sql_catalog::shared::Shared;
 use cairn_sql_catalog::system::cluster::ReplicaSetOverview;
+use cairn_sql_catalog::system::health::HealthReport;
 use cairn_sql_catalog::{Catalog, CatalogError, Oid, large_objects, load, prepared, temporary};
 use cairn_sql_parser::utility::TraceCommand;
 use cairn_sql_short::RowIds;
@@ -272,6 +273,9 @@ pub struct Core {
     #[doc(hidden)]
     pub low_priority: low_priority::LowPriorityQueue,
     pub(crate) holds: Holds,
+    /// On the catalog leader, the result of its last survey of the cluster.
+    #[doc(hidden)]
+    pub health: RefCell<Option<HealthReport>>,
     /// The schema changes of prepared transactions, by their numbers.
     pub(crate) prepared_ddl: RefCell<BTreeMap<u32, PreparedSchema>>,
     /// The log index of the newest commit of a prepared transaction, which may not be durable yet.
@@ -394,6 +398,7 @@ impl Core {
             in_doubt: InDoubtTransactions::default(),
             low_priority: low_priority::LowPriorityQueue::default(),
             holds: Holds::default(),
+            health: RefCell::default(),
             prepared_ddl: RefCell::default(),
             last_decision: Cell::new(LogIndex::ZERO),
             last_definition: Cell::new(LogIndex::ZERO),

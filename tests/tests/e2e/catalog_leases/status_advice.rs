@@ -68,8 +68,14 @@ fn a_replica_set_that_needs_a_stalled_disk_is_unavailable() {
     eventually(60, "the cluster is unavailable", || status(&cluster, 0)["state"] == "unavailable");
     until_reported(|| status(&cluster, 0), "disk_stalled", &[2]);
     eventually(60, "the metric names the set", || monitor.ok(metric).text() == "default_1=0 hot/1=1");
+    // The messages count seconds.
+    let health = "select state, code, replicaset, regexp_replace(message, ' for \\d+ s.*', '') from cairn_health";
+    let stalled = "unavailable,disk_stalled,hot/1,Commits wait for a stalled disk, which the majority needs: i3.;\
+        unavailable,disk_stalled,null,The disk of i3 has completed no sync";
+    eventually(60, "the view has the same problems", || monitor.ok(health).text() == stalled);
     faults[1].disarm();
     eventually(60, "the metric is reset", || monitor.ok(metric).text() == "default_1=0 hot/1=0");
+    eventually(60, "the view is reset", || monitor.ok(health).text() == "healthy,null,null,null");
 }
 
 #[test]

@@ -1,6 +1,5 @@
-// The cluster's topology, and the health that follows from it.
+// The cluster's topology, and its health as the server assesses it.
 
-import { plural } from "./format";
 import type { Load } from "./poll";
 
 export interface Instance {
@@ -38,29 +37,19 @@ export interface Move {
   blocking_pids: number[];
 }
 
-/** A sick part of a machine, as the leader's last survey found it. */
-export interface Symptom {
-  machine: string;
-  metric: keyof typeof SYMPTOMS;
+/** A row of cairn_health. A healthy cluster has one, without a problem. */
+export interface Health {
+  state: "healthy" | "degraded" | "unavailable";
+  replicaset: string | null;
+  message: string | null;
 }
 
-const SYMPTOMS = {
-  cairn_machine_disk_stalled: "has a stalled disk",
-  cairn_machine_clock_wrong: "has a clock that differs from the others",
-  cairn_machine_broken_links: "cannot connect to some running instances",
-  cairn_machine_lease_expired: "has no catalog lease",
-};
-
 export interface Cluster {
-  symptoms: Symptom[];
+  /** Empty until a new leader has surveyed the cluster. */
+  health: Health[];
   instances: Instance[];
   replicasets: ReplicaSet[];
   moves: Move[];
-}
-
-export interface Health {
-  state: "healthy" | "degraded" | "unavailable";
-  problems: string[];
 }
 
 export const loadCluster: Load<Cluster> = (client, signal) =>
@@ -73,29 +62,12 @@ export const loadCluster: Load<Cluster> = (client, signal) =>
       replicasets: `SELECT name, tier, leader, replicas, replication_factor, rows, buckets
         FROM cairn_replicaset LEFT JOIN (
           SELECT replicaset AS name, max(buckets) AS buckets FROM cairn_share GROUP BY 1) s USING (name)`,
-      symptoms: `SELECT labels->>'machine' AS machine, name AS metric FROM cairn_metric
-        WHERE value > 0 AND name IN ('${Object.keys(SYMPTOMS).join("', '")}')`,
+      health: "SELECT state, replicaset, message FROM cairn_health",
       moves: `SELECT schemaname, tablename, replicaset, buckets, buckets_wanted, state, percent, blocking_pids
         FROM cairn_share WHERE state <> 'balanced'`,
     },
     signal,
   );
-
-export function healthOf({ instances, replicasets, moves, symptoms }: Cluster): Health {
-  const leaderless = replicasets.filter((set) => set.leader === null);
-  const incomplete = replicasets.filter((set) => set.leader !== null && set.replicas < set.replication_factor);
-  const failed = new Set(moves.filter((move) => move.state === "failed").map(tableOf));
-  const problems = [
-    ...leaderless.map((set) => `Replica set ${set.name} has no leader.`),
-    ...instances.filter((instance) => !instance.online).map((instance) => `Instance ${instance.name} is offline.`),
-    ...incomplete.map(
-      (set) => `Replica set ${set.name} has ${set.replicas} of ${plural(set.replication_factor, "replica")}.`,
-    ),
-    ...symptoms.map(({ machine, metric }) => `Instance ${machine} ${SYMPTOMS[metric]}.`),
-    ...[...failed].map((table) => `Rebalancing of table ${table} failed and is being retried.`),
-  ];
-  return { state: leaderless.length > 0 ? "unavailable" : problems.length > 0 ? "degraded" : "healthy", problems };
-}
 
 export function tableOf(row: { schemaname: string; tablename: string }): string {
   return `${row.schemaname}.${row.tablename}`;

@@ -76,6 +76,9 @@ definitions! {
         ("name", TEXT), ("tier", TEXT), ("leader", TEXT), ("copies", INT4), ("copies_wanted", INT4),
         ("arbiters", INT4), ("weight", INT4), ("rows", INT8), ("replicas", INT4), ("replication_factor", INT4),
     ];
+    CAIRN_HEALTH = 16070, PG_CATALOG, "cairn_health", true => [
+        ("state", TEXT), ("code", TEXT), ("replicaset", TEXT), ("message", TEXT),
+    ];
     CAIRN_PREPARED = 16006, PG_CATALOG, "cairn_prepared", true => [
         ("replicaset", TEXT), ("gid", TEXT), ("prepared", TIMESTAMPTZ),
     ];
