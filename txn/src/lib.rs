@@ -141,7 +141,7 @@ pub use shard::{
     Retention, SeenLock, SeenLocks, Shard, ShardConfig, ShardStats, SuspendedStatement, TimestampFloor, Unfinished,
 };
 #[doc(hidden)]
-pub use shard::{Parts, Readers, Rerun, move_transactions};
+pub use shard::{ConflictSite, Parts, Readers, Rerun, move_transactions};
 #[doc(hidden)]
 pub use shared_clock::{SharedClock, SnapshotPin};
 pub use subscription::ChangeSubscription;

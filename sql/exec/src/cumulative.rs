@@ -192,19 +192,25 @@ fn find_entry(
     role: Oid,
     is_participant: bool,
 ) -> Arc<StatementCounters> {
-    let text = truncate(&prepared.text).trim();
-    // A coordinator may send its client's text unchanged.
-    let key =
-        |id: u64| StatementKey { role, database, query_id: (id ^ u64::from(is_participant)).max(1).cast_signed() };
-    let statistics = &core.cumulative;
-    if matches!(prepared.statement(), Some(Statement::Utility(_) | Statement::Ddl(_)) | None) {
+    let keeps_constants = matches!(prepared.statement(), Some(Statement::Utility(_) | Statement::Ddl(_)) | None);
+    identify(&prepared.text, keeps_constants, |id, text| {
+        // A coordinator may send its client's text unchanged.
+        let query_id = (id ^ u64::from(is_participant)).max(1).cast_signed();
+        core.cumulative.statement(StatementKey { role, database, query_id }, text)
+    })
+}
+
+/// Calls `work` with the hash of a statement, and a function that returns the text to store.
+pub(crate) fn identify<T>(text: &str, keeps_constants: bool, work: impl FnOnce(u64, &dyn Fn() -> Arc<str>) -> T) -> T {
+    let text = truncate(text).trim();
+    if keeps_constants {
         // The id must not allow a password to be guessed offline.
         let (text, mut hasher) = (redact_passwords(text.trim_end_matches(';').trim_end()), DefaultHasher::new());
         text.hash(&mut hasher);
-        return statistics.statement(key(hasher.finish()), || truncate(&text).into());
+        return work(hasher.finish(), &|| truncate(&text).into());
     }
     let query = NormalizedQuery::new(text);
-    statistics.statement(key(query.id()), || truncate(&query.text()).into())
+    work(query.id(), &|| truncate(&query.text()).into())
 }
 
 #[cold]
@@ -226,6 +232,6 @@ fn log_slow_statement(activity: &SessionActivity, text: &str, micros: u64) {
     );
 }
 
-fn truncate(text: &str) -> &str {
+pub(crate) fn truncate(text: &str) -> &str {
     &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
 }

@@ -83,12 +83,3 @@ pub fn catalog_error(error: CatalogError) -> SqlError {
         CatalogError::Queued(_) => SqlError::internal("unhandled wait for the catalog lock"),
     }
 }
-
-/// Returns a serialization failure with its remedy, if the default isolation level is the built-in one.
-pub(crate) fn with_isolation_hint(error: &SqlError, settings: &crate::settings::Settings) -> Option<SqlError> {
-    const HINT: &str = "The transaction might succeed if retried. Cairn's default isolation level is SERIALIZABLE. \
-        For an application that does not retry, start the server with --isolation read-committed, or set \
-        default_transaction_isolation.";
-    (error.is_isolation_conflict() && settings.has_built_in_value("default_transaction_isolation"))
-        .then(|| error.clone().hint(HINT))
-}

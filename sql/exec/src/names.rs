@@ -24,17 +24,19 @@ impl Backend {
         Cow::Owned(catalog.with_type_names(&catalog.with_routine_names(text, &path), &path).into_owned())
     }
 
-    /// Replaces the type markers in an error, and adds the hint about the default isolation level. Call it while the
-    /// failed transaction still has its catalog.
+    /// Replaces the type markers in an error, and explains a conflict. Call it while the failed transaction still has its
+    /// catalog.
     pub fn with_type_names_in_error<'e>(&self, error: &'e SqlError) -> Cow<'e, SqlError> {
+        let error = match error.is_isolation_conflict() {
+            true => Cow::Owned(crate::transaction::conflicts::report(self, error)),
+            false => Cow::Borrowed(error),
+        };
         let fields = error.fields();
         let texts = [Some(&fields.message), fields.detail.as_ref(), fields.hint.as_ref(), fields.context.as_ref()];
         if !texts.into_iter().flatten().any(|text| text.contains(MARK)) {
-            let uses_default = !(self.connection.chooses_isolation || self.is_participant());
-            let hinted = crate::failure::with_isolation_hint(error, &self.settings).filter(|_| uses_default);
-            return hinted.map_or(Cow::Borrowed(error), Cow::Owned);
+            return error;
         }
-        let mut error = error.clone();
+        let mut error = error.into_owned();
         let fields = error.fields_mut();
         let others = [&mut fields.detail, &mut fields.hint, &mut fields.context];
         for text in others.into_iter().flatten().chain([&mut fields.message]) {

@@ -18,6 +18,7 @@ use crate::execute::output::OutputControl;
 use crate::functions::sequences::SessionSequences;
 use crate::functions::set_config::PendingSettings;
 use crate::time_travel::PastQueries;
+use crate::transaction::conflicts::ConflictTrace;
 use crate::transaction::descriptors::Descriptors;
 use crate::transaction::explicit_locks::ExplicitLock;
 use crate::transaction::held_tables::HeldTables;
@@ -75,6 +76,8 @@ pub(crate) struct TransactionScope {
     pub(crate) large_objects: Descriptors,
     /// The client's statements and their answers.
     pub(crate) replay: ReplayLog,
+    /// What explains a serialization failure.
+    pub(crate) conflicts: ConflictTrace,
 }
 
 /// State of the client's statement, which the statements nested in it share.

@@ -1,6 +1,6 @@
 //! Encoding of backend messages. Each function appends one message to the connection's output buffer.
 
-use cairn_sql_types::error_cause::{CAUSE_FIELD, Cause};
+use cairn_sql_types::error_cause::{CAUSE_FIELD, CONFLICT_FIELD, Cause};
 use cairn_sql_types::io::int::print;
 use cairn_sql_types::{SqlError, SqlState};
 
@@ -208,6 +208,7 @@ pub fn notice(out: &mut Vec<u8>, severity: &str, notice: &SqlError) {
 fn report(out: &mut Vec<u8>, kind: u8, severity: &str, error: &SqlError, cause: Option<String>) {
     let fields = error.fields();
     let SqlState(state) = fields.state;
+    let conflict = cause.as_ref().and_then(|_| error.conflicting_table()?.encode());
     message(out, kind, |out| {
         let mut field = |code: u8, value: &str| {
             out.push(code);
@@ -227,6 +228,7 @@ fn report(out: &mut Vec<u8>, kind: u8, severity: &str, error: &SqlError, cause: 
             (b'd', &fields.data_type),
             (b'n', &fields.constraint),
             (CAUSE_FIELD, &cause),
+            (CONFLICT_FIELD, &conflict),
         ];
         for (code, value) in optional {
             if let Some(value) = value {

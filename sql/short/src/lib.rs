@@ -82,4 +82,6 @@ pub use scratch::Scratch;
 #[doc(hidden)]
 pub use statistics::sample::SampleSlot;
 pub use statistics::{Statistics, TableStatistics};
+#[doc(hidden)]
+pub use text::shown_primary_key;
 pub use write::DueCheck;

@@ -347,7 +347,7 @@ pub(crate) fn is_lossless(ty: TypeId) -> bool {
         )
 }
 
-fn primary_part(table: &Table, column: usize) -> KeyPart {
+pub(crate) fn primary_part(table: &Table, column: usize) -> KeyPart {
     let encoding = KeyColumn { ty: table.columns[column].ty.id, order: KeyOrder::ASC, nullable: false };
     KeyPart { column, encoding }
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::error_cause::{Cause, ShownValue, Violation, ViolationKind};
+use crate::error_cause::{Cause, ConflictingTable, ShownValue, Violation, ViolationKind};
 
 /// A five-character SQLSTATE. See PostgreSQL, appendix A.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -35,6 +35,7 @@ struct Contents {
     fields: ErrorFields,
     cause: Option<Cause>,
     is_isolation_conflict: bool,
+    conflicting_table: Option<Box<ConflictingTable>>,
 }
 
 /// The fields of an ErrorResponse.
@@ -86,7 +87,7 @@ impl SqlError {
             routine: None,
             fatal: false,
         };
-        Self(Box::new(Contents { fields, cause: None, is_isolation_conflict: false }))
+        Self(Box::new(Contents { fields, cause: None, is_isolation_conflict: false, conflicting_table: None }))
     }
 
     /// Creates error `0A000` with the message "`what` is not supported".
@@ -140,6 +141,18 @@ impl SqlError {
     #[doc(hidden)]
     pub fn is_isolation_conflict(&self) -> bool {
         self.0.is_isolation_conflict
+    }
+
+    /// Returns the table that a participant has reported for a serialization failure.
+    #[doc(hidden)]
+    pub fn conflicting_table(&self) -> Option<&ConflictingTable> {
+        self.0.conflicting_table.as_deref()
+    }
+
+    /// Sets or removes that table.
+    #[doc(hidden)]
+    pub fn set_conflicting_table(&mut self, table: Option<ConflictingTable>) {
+        self.0.conflicting_table = table.map(Box::new);
     }
 
     /// Attaches the values that violate a constraint. DETAIL shows all of them, until the session has checked them.

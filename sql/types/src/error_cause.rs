@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 /// The code of the ErrorResponse field that carries a cause. Only coordinators receive it.
 pub const CAUSE_FIELD: u8 = b'x';
 
+/// The code of the field that carries a [`ConflictingTable`]. Only coordinators receive it.
+pub const CONFLICT_FIELD: u8 = b'y';
+
 /// The startup parameter with which a coordinator asks for causes. It is a custom one, which every release accepts.
 pub const CAUSE_PARAMETER: &str = "cairn_coordinator.error_causes";
 
@@ -47,6 +50,33 @@ impl Cause {
             Self::CheckedViolation(violation) => Self::Violation(violation),
             other => other,
         }
+    }
+}
+
+/// The table behind a serialization failure. The user's privileges on `key` have not been checked.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ConflictingTable {
+    /// The name of its schema.
+    pub schema: String,
+    /// Its name.
+    pub table: String,
+    /// The index, if the conflict is on one of its entries.
+    pub index: Option<String>,
+    /// The primary key of the row. It is empty if that is unknown.
+    pub key: Vec<ShownValue>,
+    /// Whether a serializable read has become invalid. Otherwise a write, a lock or a constraint check has failed.
+    pub is_read: bool,
+}
+
+impl ConflictingTable {
+    /// Returns the value of [`CONFLICT_FIELD`].
+    pub fn encode(&self) -> Option<String> {
+        serde_json::to_string(self).ok()
+    }
+
+    /// Parses the value of [`CONFLICT_FIELD`].
+    pub fn decode(text: &str) -> Option<Self> {
+        serde_json::from_str(text).ok()
     }
 }
 

@@ -31,6 +31,7 @@ mod column_cache;
 mod columnar;
 mod commit_wait;
 mod concurrent_ddl;
+mod conflict_reports;
 mod connections;
 mod consistent_snapshots;
 mod containment;

@@ -63,7 +63,7 @@ fn only_a_changed_answer_fails() {
     it.begin(&[HARMLESS, "select max(id) from t", write]);
     it.other.ok("insert into t (n) values (1)");
     let detail = it.client.query("commit").expect_err("the maximum has changed").detail;
-    assert_eq!(detail, "Another transaction has changed the result of this statement: select max(id) from t");
+    assert!(detail.ends_with("has changed the result of this statement: select max(id) from t"), "{detail}");
 
     it.client.ok("set cairn.replay_transactions = off");
     it.begin(&[HARMLESS, write]);

@@ -3,8 +3,8 @@
 use cairn_base::{LogIndex, SpaceId, Timestamp, fault};
 use cairn_engine_api::KeyRange;
 
-use super::Shard;
 use super::large::LOCKS_AT_ONCE;
+use super::{Shard, explain};
 use crate::error::{Conflict, TxnError};
 use crate::locks::TxnId;
 use crate::mode::{Access, Isolation};
@@ -192,9 +192,10 @@ impl Shard {
             return Ok(());
         }
         if state.tracking {
-            return self.extend(state).map_err(|conflict| self.stats.refuse(conflict));
+            return self.extend(state).map_err(|conflict| explain::refuse_reads(self, state, conflict));
         }
         if state.isolation != Isolation::ReadCommitted && (state.pinned || !state.statement.first) {
+            explain::record_changed_space(self, state, space);
             return Err(self.stats.refuse(Conflict::ConcurrentUpdate));
         }
         self.take_snapshot(state);
@@ -223,7 +224,7 @@ impl Shard {
         }
         if state.tracking {
             return match self.extend(state) {
-                Err(conflict) if stale => Err(self.stats.refuse(conflict)),
+                Err(conflict) if stale => Err(explain::refuse_reads(self, state, conflict)),
                 _ => Ok(()),
             };
         }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use cairn_base::{LogIndex, SpaceId, Timestamp, fault};
 
 use super::large::Encoded;
-use super::{Shard, bulk_load};
+use super::{Shard, bulk_load, explain};
 use crate::error::TxnError;
 use crate::ports::CommitLogError;
 use crate::record::{Record, RecordWriter};
@@ -82,7 +82,7 @@ impl Shard {
         // Validation needs the snapshot open, or the window may have discarded the commits after it.
         debug_assert!(!state.tracking || state.registered != Registered::No, "a validated snapshot is open");
         let validated: Snapshot = self.last;
-        self.validation().validate(state).map_err(|conflict| self.stats.refuse(conflict))?;
+        self.validation().validate(state).map_err(|conflict| explain::refuse_reads(self, state, conflict))?;
         // The timestamp is chosen now, above every snapshot so far. An earlier one would change what they have read.
         let at = self.next_timestamp();
         let (bytes, contents, index) = match encoded {

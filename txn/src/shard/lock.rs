@@ -2,7 +2,7 @@
 
 use cairn_base::{SpaceId, fault};
 
-use super::{Readers, Shard};
+use super::{Readers, Shard, explain};
 use crate::error::{Conflict, TxnError};
 use crate::locks::{Acquired, Lock, LockMode, Request, RequestMode, TableLockMode, Ticket, TxnId, Wait};
 use crate::mode::Isolation;
@@ -85,7 +85,9 @@ impl Shard {
     fn catch_up(&mut self, state: &mut State, space: SpaceId, key: &[u8]) -> Result<(), TxnError> {
         match self.store.change_since_snapshot(state, space, key, self.last.at)? {
             Change::None => Ok(()),
-            Change::Changed => self.handle_newer_version(state, Conflict::ConcurrentUpdate),
+            Change::Changed => self
+                .handle_newer_version(state, Conflict::ConcurrentUpdate)
+                .inspect_err(|error| explain::record_changed_row(self, state, (space, key), error)),
             Change::Unknown => self.handle_newer_version(state, Conflict::SnapshotTooOld),
         }
     }

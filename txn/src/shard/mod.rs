@@ -30,6 +30,7 @@ mod begin;
 pub(crate) mod bulk_load;
 pub(crate) mod change_capture;
 mod commit;
+mod explain;
 mod exported;
 mod follow;
 mod frozen;
@@ -58,6 +59,7 @@ mod write_checks;
 
 pub use bulk_load::{BulkLoadBatch, BulkLoadDraft};
 pub use commit::Commit;
+pub use explain::ConflictSite;
 pub use exported::ExportedSnapshot;
 pub use follow::{ReplicatedRecord, move_transactions};
 pub use history::{History, HistoryError, HistoryStatus, Retention, TimestampFloor};
@@ -160,6 +162,7 @@ pub struct Shard {
     leaving: Vec<Box<State>>,
     orphans: Orphans,
     last_txn: u64,
+    conflict_sites: explain::RecentSites,
     poisoned: Option<String>,
     stats: ShardStats,
 }
@@ -261,6 +264,7 @@ impl Shard {
             leaving: Vec::new(),
             orphans: Orphans::default(),
             last_txn: 0,
+            conflict_sites: VecDeque::new(),
             poisoned: None,
             stats: ShardStats::default(),
         }

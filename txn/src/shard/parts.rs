@@ -19,7 +19,7 @@ use cairn_engine_api::{KeyRange, Persisted};
 
 use super::commit::Commit;
 use super::prepare::PreparedAt;
-use super::{Shard, late};
+use super::{Shard, explain, late};
 use crate::error::{Conflict, TxnError};
 use crate::locks::TxnId;
 use crate::mode::{Access, Isolation};
@@ -197,14 +197,14 @@ impl Parts {
             }
         }
         if state.snapshot.at < shard.last.at {
-            shard.validation().reads_hold(state).map_err(|conflict| shard.stats.refuse(conflict))?;
+            shard.validation().reads_hold(state).map_err(|conflict| explain::refuse_reads(shard, state, conflict))?;
         }
         // A part that is prepared up to `at` may still commit at or below it.
         let may_precede = |read: Remembered<'_>| {
             shard.undecided.writer(read.space, read.read, |one| one.prepared.is_some_and(|own| own <= at)).is_some()
         };
         if state.reads.get_mut().iter().any(may_precede) {
-            return Err(shard.stats.refuse(Conflict::ReadWriteDependency));
+            return Err(explain::refuse_reads(shard, state, Conflict::ReadWriteDependency));
         }
         Self::read_at(shard, txn, at, began)
     }

@@ -31,7 +31,7 @@ use cairn_engine_api::{KeyRange, Op};
 use super::commit::{Commit, encoded_len};
 use super::large::{Draft, Encoded, KEYS_MIN};
 use super::undecided::{Undecided, UndecidedSet, only_key};
-use super::{Parts, Shard, bulk_load};
+use super::{Parts, Shard, bulk_load, explain};
 use crate::claims::{Body, Claim, RestoreError, TIMESTAMP_OFFSET, Watched};
 use crate::error::{Conflict, TxnError};
 use crate::event::Event;
@@ -236,7 +236,7 @@ impl Shard {
         if proposal.record.written().any(is_dropped) {
             return Err(self.stats.refuse(Conflict::ConcurrentUpdate));
         }
-        self.validation().validate(state).map_err(|conflict| self.stats.refuse(conflict))?;
+        self.validation().validate(state).map_err(|conflict| explain::refuse_reads(self, state, conflict))?;
         #[cfg(feature = "policies")]
         super::policy::deferred::acquire_all(self, state)?;
         // Decisions can arrive in any order, so neither transaction may write what the other has read.
@@ -431,7 +431,7 @@ impl Shard {
             }))?,
             Some(encoded) => self.check_prepared_spaces(encoded.dropped())?,
         }
-        self.validation().validate(state).map_err(|conflict| self.stats.refuse(conflict))?;
+        self.validation().validate(state).map_err(|conflict| explain::refuse_reads(self, state, conflict))?;
         let disturbed = match &*encoded {
             None => state.writes.iter().find_map(|(space, key, _)| self.undecided.reader(space, key)),
             Some(encoded) => reader_of(&self.undecided, encoded.record()),
@@ -457,10 +457,10 @@ impl Shard {
     /// prepared transactions.
     #[cold]
     pub(super) fn check_nothing_missed(&mut self, state: &mut State) -> Result<(), TxnError> {
-        self.validation().validate(state).map_err(|conflict| self.stats.refuse(conflict))?;
+        self.validation().validate(state).map_err(|conflict| explain::refuse_reads(self, state, conflict))?;
         let reads = state.reads.get_mut();
         let is_missed = reads.iter().any(|read| self.undecided.writer(read.space, read.read, |_| true).is_some());
-        if is_missed { Err(self.stats.refuse(Conflict::ReadWriteDependency)) } else { Ok(()) }
+        if is_missed { Err(explain::refuse_reads(self, state, Conflict::ReadWriteDependency)) } else { Ok(()) }
     }
 
     /// Queues a commit behind a prepared transaction's decision, and saves its state for [`Self::take_unfinished`].

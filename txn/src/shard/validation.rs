@@ -56,7 +56,11 @@ impl Validation<'_> {
         reads.before(state.statement.start.reads).all(|read| self.holds(state, read).is_ok())
     }
 
-    fn holds(&self, state: &State, Remembered { space, read, columns }: Remembered<'_>) -> Result<(), Conflict> {
+    pub(super) fn holds(
+        &self,
+        state: &State,
+        Remembered { space, read, columns }: Remembered<'_>,
+    ) -> Result<(), Conflict> {
         let verdict = self.validator.holds(&self.store.window, space, read, state.snapshot.at);
         match (verdict, columns) {
             (Err(Conflict::ReadWriteDependency), Some(columns))

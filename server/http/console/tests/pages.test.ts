@@ -46,6 +46,21 @@ test("tables are listed for the chosen database", async (t) => {
   await shows(page, "This database has no tables");
 });
 
+test("conflicts are listed with their statement and table", async (t) => {
+  const session = server.psql("BEGIN; SELECT max(full_name) FROM customer;");
+  t.after(() => session.kill());
+  const open = "SELECT count(*) FROM pg_stat_activity WHERE state = 'idle in transaction' AND query ~ 'full_name'";
+  await eventually(async () => assert.deepEqual(await server.query(open), [[1]]));
+  await server.query("UPDATE customer SET full_name = 'z' WHERE id = 250");
+  session.stdin?.write("DELETE FROM customer WHERE id = 250;\n");
+  await eventually(async () => assert.deepEqual(await server.query("SELECT failures FROM cairn_conflicts"), [[1]]));
+  const page = await signIn(t, server);
+  await visit(page, "Statements");
+  const row = rowOf(page, "Conflicts", "SELECT max(full_name) FROM customer");
+  await shows(row, "public.customer");
+  await shows(row, /^1$/);
+});
+
 test("a plugin's services are listed with their last error", async (t) => {
   const page = await signIn(t, server);
   await visit(page, "Plugins");

@@ -1,4 +1,4 @@
-//! The recent load, events and statements of each instance, in memory.
+//! The recent load, events, statements and conflicts of each instance, in memory.
 //!
 //! An instance keeps its own history, and sends the new part to the catalog leader when it answers a heartbeat. On a new
 //! link it starts from the beginning. The history therefore survives a change of leader, and the leader still has an
@@ -7,10 +7,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::statements::StatementDetails;
-use super::{CumulativeStatistics, lock};
+use super::{ConflictCounts, CumulativeStatistics, lock};
 
 /// The intervals at which the load is sampled, in seconds, and the number of samples that are kept.
 pub const LOAD_INTERVALS: [(u32, usize); 2] = [(5, 720), (60, 1440)];
@@ -44,6 +44,13 @@ pub struct HistoryReport {
     instance: String,
     entries: Vec<Arc<Entry>>,
     statements: Arc<Vec<StatementDetails>>,
+    /// It must stay last: an earlier release ends its report before it, and ignores the rest of a longer one.
+    #[serde(deserialize_with = "empty_if_missing")]
+    conflicts: Arc<Vec<ConflictCounts>>,
+}
+
+fn empty_if_missing<'de, D: Deserializer<'de>>(from: D) -> Result<Arc<Vec<ConflictCounts>>, D::Error> {
+    Ok(Arc::new(Vec::deserialize(from).unwrap_or_default()))
 }
 
 #[derive(Default)]
@@ -53,6 +60,8 @@ struct InstanceHistory {
     sequence: i64,
     /// The statements with the most total time, as of the last sample.
     statements: Arc<Vec<StatementDetails>>,
+    /// The latest conflicts, as of the last sample.
+    conflicts: Arc<Vec<ConflictCounts>>,
 }
 
 impl InstanceHistory {
@@ -103,8 +112,10 @@ impl CumulativeStatistics {
     pub fn record_load(&self, time: i64, seconds: u32, values: Vec<Option<f32>>) {
         let mut statements = self.statement_details(REPORTED_STATEMENTS_MAX);
         statements.iter_mut().for_each(|statement| statement.query = truncate(&statement.query).into());
+        let mut conflicts = self.conflict_counts(REPORTED_STATEMENTS_MAX);
+        conflicts.iter_mut().for_each(|entry| entry.query = truncate(&entry.query).into());
         let mut history = lock(&self.history);
-        history.own.statements = Arc::new(statements);
+        (history.own.statements, history.own.conflicts) = (Arc::new(statements), Arc::new(conflicts));
         history.own.record(time, Content::Load { seconds, values });
         history.reported.retain(|_, other| other.sequence > time - SILENCE_MICROS_MAX);
     }
@@ -127,7 +138,8 @@ impl CumulativeStatistics {
         entries.sort_by_key(|entry| entry.sequence);
         entries.truncate(REPORTED_ENTRIES_MAX);
         *sent = entries.last()?.sequence;
-        Some(HistoryReport { instance: history.name.clone(), entries, statements: history.own.statements.clone() })
+        let (statements, conflicts) = (history.own.statements.clone(), history.own.conflicts.clone());
+        Some(HistoryReport { instance: history.name.clone(), entries, statements, conflicts })
     }
 
     /// Adds another instance's report.
@@ -135,7 +147,7 @@ impl CumulativeStatistics {
         let mut history = lock(&self.history);
         if report.instance != history.name {
             let other = history.reported.entry(report.instance).or_default();
-            other.statements = report.statements;
+            (other.statements, other.conflicts) = (report.statements, report.conflicts);
             report.entries.into_iter().for_each(|entry| other.add(entry));
         }
     }
@@ -152,6 +164,14 @@ impl CumulativeStatistics {
         let own = Arc::new(self.statement_details(usize::MAX));
         let history = lock(&self.history);
         let others = history.reported.iter().map(|(name, other)| (name.clone(), other.statements.clone()));
+        others.chain([(history.name.clone(), own)]).collect()
+    }
+
+    /// Returns this instance's conflicts, and those that the others have reported.
+    pub(crate) fn conflicts_in_cluster(&self) -> Vec<(String, Arc<Vec<ConflictCounts>>)> {
+        let own = Arc::new(self.conflict_counts(usize::MAX));
+        let history = lock(&self.history);
+        let others = history.reported.iter().map(|(name, other)| (name.clone(), other.conflicts.clone()));
         others.chain([(history.name.clone(), own)]).collect()
     }
 }

@@ -10,6 +10,7 @@
 //! writes. Sessions and plans keep references to their counters. A lock is taken only to find a counter for the first
 //! time, and to read or reset. A reset records the current values as a baseline, and never writes to a counter.
 
+mod conflicts;
 mod counter;
 mod databases;
 mod history;
@@ -23,6 +24,8 @@ mod statements;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
+#[doc(hidden)]
+pub use conflicts::ConflictCounts;
 pub use counter::{Counters, Histogram, HistogramSnapshot};
 pub use databases::{DatabaseCounter, DatabaseCounters};
 pub(crate) use history::Content;
@@ -61,6 +64,7 @@ pub struct CumulativeStatistics {
     databases: Mutex<Databases>,
     relations: Mutex<Relations>,
     statements: Mutex<Statements>,
+    conflicts: Mutex<conflicts::Conflicts>,
     shards: Mutex<Shards>,
     samples: Mutex<Samples>,
     history: Mutex<history::History>,
@@ -151,6 +155,11 @@ impl CumulativeStatistics {
                 "cairn_serialization_failures_total",
                 "Errors with SQLSTATE 40001.",
                 DatabaseCounter::SerializationFailures,
+            ),
+            Metric::counter(
+                "cairn_replayed_transactions_total",
+                "Transactions that committed after a replay.",
+                self.replayed_transactions(),
             ),
             total("cairn_deadlocks_total", "Errors with SQLSTATE 40P01.", DatabaseCounter::Deadlocks),
             total("cairn_sessions_total", "Sessions opened.", DatabaseCounter::Sessions),

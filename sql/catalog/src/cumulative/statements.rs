@@ -74,6 +74,14 @@ pub struct StatementKey {
     pub query_id: i64,
 }
 
+impl StatementKey {
+    pub(super) fn matches(&self, Self { role, database, query_id }: Self) -> bool {
+        [Oid(0), self.role].contains(&role)
+            && [Oid(0), self.database].contains(&database)
+            && [0, self.query_id].contains(&query_id)
+    }
+}
+
 /// One core's counters in an entry: the totals, the durations, and the calls with each flag.
 #[derive(Debug, Default)]
 pub struct StatementCounters(Counters<8>, Histogram, Counters<{ CALL_FLAG_COLUMNS.len() }>);
@@ -253,15 +261,11 @@ impl CumulativeStatistics {
         (statements.evictions, statements.reset_at)
     }
 
-    /// Removes the entries that match `pattern`, in which 0 matches any value.
+    /// Removes the entries that match `pattern`, in which 0 matches any value, and their conflicts.
     pub fn reset_statements(&self, pattern: StatementKey, now: i64) {
-        let StatementKey { role, database, query_id } = pattern;
+        self.reset_conflicts(pattern);
         let mut statements = lock(&self.statements);
-        statements.remove_if(|key, _| {
-            [Oid(0), key.role].contains(&role)
-                && [Oid(0), key.database].contains(&database)
-                && [0, key.query_id].contains(&query_id)
-        });
+        statements.remove_if(|key, _| key.matches(pattern));
         if statements.entries.is_empty() {
             (statements.evictions, statements.reset_at) = (0, Some(now));
         }

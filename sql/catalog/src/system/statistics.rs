@@ -68,6 +68,7 @@ pub(super) static RELATIONS: &[SystemRelation] = &[
     super::instance_history::LOAD,
     super::instance_history::EVENTS,
     super::instance_history::STATEMENTS,
+    super::instance_history::CONFLICTS,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq)]

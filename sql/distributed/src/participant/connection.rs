@@ -16,7 +16,9 @@ use cairn_sql_exec::core::Core;
 use cairn_sql_exec::core::replica_sets::PeerConnection;
 use cairn_sql_exec::failure::serialization_failure;
 use cairn_sql_protocol::backend::{bare, message, text};
-use cairn_sql_types::error_cause::{CAUSE_FIELD, CAUSE_PARAMETER, Cause, Violation, ViolationKind};
+use cairn_sql_types::error_cause::{
+    CAUSE_FIELD, CAUSE_PARAMETER, CONFLICT_FIELD, Cause, ConflictingTable, Violation, ViolationKind,
+};
 use cairn_sql_types::{SqlError, SqlState, TypeId};
 use futures::FutureExt;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -666,6 +668,7 @@ fn parse_error_response(body: &[u8]) -> SqlError {
             b'd' => fields.data_type = Some(value),
             b'n' => fields.constraint = Some(value),
             &CAUSE_FIELD => cause = Cause::decode(&value),
+            &CONFLICT_FIELD => error.set_conflicting_table(ConflictingTable::decode(&value)),
             _ => {}
         }
     }

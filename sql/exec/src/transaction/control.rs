@@ -30,7 +30,7 @@ use crate::transaction::deferred_triggers::{fire_before_commit, has_deferred_tri
 use crate::transaction::notify::{self, PendingNotifications};
 use crate::transaction::replay::holds;
 use crate::transaction::state::{ActiveTransaction, Characteristics, TransactionState, isolation_of};
-use crate::transaction::{deferred, table_locks, timestamps, two_phase};
+use crate::transaction::{conflicts, deferred, table_locks, timestamps, two_phase};
 
 impl Backend {
     /// Begins an implicit transaction with the session's modes, unless one is running.
@@ -109,6 +109,7 @@ impl Backend {
         eval.transaction_start = began.unwrap_or(eval.statement_start);
         self.activity.transaction_began.set(eval.transaction_start);
         self.activity.txn.set(id);
+        self.transaction.conflicts.begin_transaction();
     }
 }
 
@@ -524,6 +525,9 @@ fn commit_large(backend: &mut Backend, txn: Txn, draft: Draft) -> BoxFuture<'_, 
 
 /// Cleans up after a transaction: closes cursors, releases advisory locks, and restores and reports settings.
 pub fn clean_up_transaction(backend: &mut Backend, committed: bool, client: &mut impl Client) {
+    if committed {
+        conflicts::end_committed(backend);
+    }
     backend.dispatcher.close_transaction_cursors(backend, committed);
     release_transaction_resources(backend);
     for (name, value) in backend.settings.end_transaction(committed) {

@@ -1,6 +1,8 @@
 //! Transaction state and control: blocks, savepoints, locks, commit and two-phase commit.
 
 pub mod advisory;
+#[doc(hidden)]
+pub mod conflicts;
 pub mod control;
 #[doc(hidden)]
 pub mod ddl_locks;

@@ -21,7 +21,7 @@ use cairn_sql_exec::plan::revalidate::{self, is_plan_current};
 use cairn_sql_exec::settings::Settings;
 use cairn_sql_exec::transaction::handover::is_move_request;
 use cairn_sql_exec::transaction::state::TransactionState;
-use cairn_sql_exec::transaction::{control, savepoint, table_locks};
+use cairn_sql_exec::transaction::{conflicts, control, savepoint, table_locks};
 use cairn_sql_types::{Datum, SqlError};
 use serde::{Deserialize, Serialize};
 
@@ -106,6 +106,7 @@ pub(crate) async fn run(
     }
     let StatementContext { prepared, params, options, .. } = *statement;
     admit(backend, prepared, params, options)?;
+    conflicts::begin_statement(backend, statement);
     let (mark, requests, utility) = (client.mark(), count_requests(backend), utility_of(prepared));
     let is_attempt = !backend.is_failed() && admission(backend, prepared) == Admission::Attempt;
     if is_attempt {

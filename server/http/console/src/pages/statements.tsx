@@ -1,4 +1,4 @@
-// The statements that took the most time.
+// The statements that took the most time, and those with conflicts.
 
 import { useState } from "preact/hooks";
 import { Badge, Card, matches, Meter, Search } from "../components/basics";
@@ -9,6 +9,7 @@ import { MARKER } from "../data/client";
 import { formatCount, formatSeconds } from "../data/format";
 import { usePoll } from "../data/poll";
 import { loadStatements, reasonsOf, type Statement } from "../data/statements";
+import { Conflicts } from "./conflicts";
 import { StatementDetails } from "./statement-details";
 
 /** The HTTP listener resets its session with DISCARD ALL after each request. */
@@ -81,6 +82,7 @@ export function Statements({ filter, onEdit }: { filter?: string; onEdit: (sql: 
 
   return (
     <>
+      <Conflicts />
       <Loaded from={polled}>
         {() => (
           <Card title="Top statements" note="by total time" actions={controls}>

@@ -37,6 +37,10 @@ definitions! {
         ("p95_exec_time", FLOAT8), ("p99_exec_time", FLOAT8), ("retried", INT8), ("other_shard", INT8),
         ("several_shards", INT8), ("moved_rows", INT8), ("two_phase", INT8),
     ];
+    CAIRN_CONFLICTS = 16068, PG_CATALOG, "cairn_conflicts", true => [
+        ("instance", TEXT), ("userid", OID), ("dbid", OID), ("relid", OID), ("schemaname", NAME), ("relname", NAME),
+        ("queryid", INT8), ("query", TEXT), ("failures", INT8), ("replays", INT8), ("last_conflict", TIMESTAMPTZ),
+    ];
     PG_STAT_STATEMENTS_INFO = 16063, PG_CATALOG, "pg_stat_statements_info", true => [
         ("dealloc", INT8), ("stats_reset", TIMESTAMPTZ),
     ];

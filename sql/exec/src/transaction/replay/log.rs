@@ -23,6 +23,7 @@ use crate::pipeline::{Needs, StatementContext};
 use crate::plan::portable::PortableStatement;
 use crate::plan::prepared::Prepared;
 use crate::tag::Tag;
+use crate::transaction::conflicts::NoReplay;
 use crate::transaction::state::TransactionState;
 
 /// A larger log is dropped.
@@ -170,6 +171,14 @@ pub fn check_statement(backend: &mut Backend, statement: &Statement) {
         _ => true,
     };
     if !(is_repeatable && backend.transaction.replay.is_in_statement) {
+        forbid_because(backend, if matches!(statement, Statement::Ddl(_)) { NoReplay::Ddl } else { NoReplay::Command });
+    }
+}
+
+/// Drops the log, and records the reason for a later error.
+pub(super) fn forbid_because(backend: &mut Backend, reason: NoReplay) {
+    if backend.transaction.replay.is_complete {
+        backend.transaction.conflicts.explain_no_replay(reason);
         backend.transaction.replay.forbid();
     }
 }
@@ -202,7 +211,7 @@ pub fn begin_entry(backend: &mut Backend, statement: &StatementContext<'_>) -> b
     }
     // A replay cannot restore the position of a cursor.
     if backend.transaction.replay.is_complete && backend.dispatcher.has_cursors(backend) {
-        backend.transaction.replay.forbid();
+        forbid_because(backend, NoReplay::Cursor);
     }
     if backend.transaction.replay.is_complete {
         begin_execution(backend, &[]);
@@ -224,7 +233,7 @@ pub(super) fn end_execution(backend: &mut Backend) -> Vec<LoggedValue> {
     if backend.side_effects.take_is_irreversible()
         || backend.transaction.replay.output_settings != output_settings(backend)
     {
-        backend.transaction.replay.forbid();
+        forbid_because(backend, NoReplay::SideEffect);
     }
     let sequences = backend.connection.sequences.get_mut();
     // A logged value must never return to its sequence.
@@ -293,7 +302,7 @@ fn charge(backend: &mut Backend) {
     let log = &mut backend.transaction.replay;
     if log.bytes > LOG_BYTES_MAX.min(quota.available() / QUOTA_DIVISOR) || log.memory.resize(&quota, log.bytes).is_err()
     {
-        log.forbid();
+        forbid_because(backend, NoReplay::TooLarge);
     }
 }
 
@@ -327,6 +336,7 @@ impl MovingLog {
             return;
         }
         begin_log(backend);
+        backend.transaction.conflicts.set_moved(self.entries.iter().map(|(statement, ..)| statement.clone()));
         let log = &mut backend.transaction.replay;
         if log.is_complete {
             log.bytes = self.bytes;

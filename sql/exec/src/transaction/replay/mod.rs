@@ -23,7 +23,7 @@ use cairn_txn::{Conflict, Rerun, TxnError};
 use self::answer::{Answer, Output, Recorder};
 pub(crate) use self::log::ReplayLog;
 pub use self::log::{MovingLog, begin_entry, cancel_entry, check_statement};
-use self::log::{begin_execution, end_execution, utility_of};
+use self::log::{begin_execution, end_execution, forbid_because, utility_of};
 use self::repeat::Replays;
 use crate::backend::Backend;
 use crate::client::Client;
@@ -32,6 +32,7 @@ use crate::execute::statements::Completed;
 use crate::failure::{Failure, txn_error};
 use crate::layers::BoxFuture;
 use crate::pipeline::{self, StatementContext};
+use crate::transaction::conflicts::{self, NoReplay};
 use crate::transaction::control::abort_transaction;
 use crate::transaction::state::TransactionState;
 
@@ -47,6 +48,7 @@ pub async fn run(
     statement: &StatementContext<'_>,
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
+    conflicts::begin_statement(backend, statement);
     if matches!(utility_of(statement.prepared), Some(Utility::Commit { .. } | Utility::PrepareTransaction(_)))
         && is_commit_at_risk(backend)
     {
@@ -63,6 +65,13 @@ pub async fn run(
         && let Some(conflict) = find_conflict(backend, statement, &done)
     {
         return retry_statement(backend, statement, conflict, mark, ClientRef::new(client)).await;
+    }
+    match &done {
+        Ok(Completed::Suspended(_)) => forbid_because(backend, NoReplay::Cursor),
+        Err(Failure::Sql(error)) if error.is_isolation_conflict() && recorder.has_flushed() => {
+            forbid_because(backend, NoReplay::PartlySent);
+        }
+        _ => {}
     }
     log::append(backend, statement, &done, (recorder.finish(), values));
     done
@@ -82,7 +91,7 @@ pub fn end_entry(
 
 /// Prevents a replay of the running transaction, which is about to do something that cannot be undone.
 pub fn forbid(backend: &mut Backend) {
-    backend.transaction.replay.forbid();
+    forbid_because(backend, NoReplay::SideEffect);
 }
 
 #[inline]

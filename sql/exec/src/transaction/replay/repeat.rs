@@ -17,11 +17,9 @@ use crate::execute::statements::ResultOptions;
 use crate::failure::Failure;
 use crate::pipeline::{self, StatementContext};
 use crate::settings::{Settings, SettingsMark, assign};
+use crate::transaction::conflicts;
 use crate::transaction::savepoint::define_savepoint;
 use crate::transaction::state::TransactionState;
-
-/// The most characters of a statement that an error quotes.
-const QUOTED_CHARS_MAX: usize = 200;
 
 /// A longer replay lets other sessions run in between.
 const STATEMENTS_PER_SLICE: usize = 256;
@@ -57,6 +55,7 @@ impl Replays {
     pub(super) async fn run(&mut self, backend: &mut Backend, client: &mut ClientRef<'_>) -> Result<(), Failure> {
         let _deadline = backend.share_deadline(self.deadline);
         let (started, before) = (backend.settings.eval_mut().statement_start, ClientState::of(backend));
+        conflicts::begin_replay(backend, &self.conflict);
         let mut entries = std::mem::take(&mut backend.transaction.replay.entries);
         let mut writes = entries.iter().any(|entry| !entry.execution.values.is_empty()).then(|| logged_writes(backend));
         let mut repeated = Err(Stop::Conflict);
@@ -78,8 +77,8 @@ impl Replays {
                 backend.transaction.replay.entries = entries;
                 return Ok(());
             }
-            Err(Stop::Conflict) => self.conflict.clone().into(),
-            Err(Stop::Differs(text)) => self.conflict.clone().detail(describe_difference(&text)).into(),
+            Err(Stop::Conflict) => self.fail(backend, None),
+            Err(Stop::Differs(text)) => self.fail(backend, Some(&text)),
             Err(Stop::Failed(failure)) => failure,
         };
         rewind(backend);
@@ -87,6 +86,12 @@ impl Replays {
         backend.transaction.replay.failure = Some(self.conflict.clone());
         before.restore(backend)?;
         Err(failure)
+    }
+
+    /// Returns the error for the client. `changed` is the statement whose answer has changed.
+    fn fail(&self, backend: &mut Backend, changed: Option<&str>) -> Failure {
+        conflicts::fail_replay(backend, changed);
+        self.conflict.clone().into()
     }
 }
 
@@ -132,11 +137,6 @@ fn logged_writes(backend: &mut Backend) -> Answer {
         digest.append_bytes(row.unwrap_or_default());
     }
     digest
-}
-
-fn describe_difference(text: &str) -> String {
-    let quoted: String = text.trim().chars().take(QUOTED_CHARS_MAX).collect();
-    format!("Another transaction has changed the result of this statement: {quoted}")
 }
 
 /// Returns the session to the start of its transaction. It keeps its modes, its locks, its ID and `now()`.
