@@ -166,7 +166,7 @@ def vectors(vectors: Output) -> str:
 def analytics(tpch: Output, everyday: Output) -> str:
     best, first = (ratios(everyday, MEMTX, "duckdb", figure).values() for figure in (min, lambda samples: samples[0]))
     return (
-        f"TPC-H at scale factor 1 takes {totals(tpch)}.\n\nOn {len(best)} everyday queries over its data, memtx takes "
+        f"TPC-H at scale factor 1 takes {totals(tpch)}.\n\nOn {len(best)} everyday queries at scale 0.5, memtx takes "
         f"**{number(geometric_mean(best))} times as long as DuckDB** (geometric mean). The worst ratio is "
         f"{number(max(best))}, or {number(max(first))} in the first round."
     )
