@@ -44,7 +44,7 @@ TIMED := scripts/timed
 TEST_BINDINGS := scripts/install-tools bindings && scripts/test-bindings $(QUICK_CAIRN) $(dir $(QUICK_CAIRN))$(LIBRARY)
 TEST_DRIVERS := scripts/install-tools drivers && work=$$(mktemp -d) && trap "rm -rf $$work" EXIT && \
 	scripts/build-driver-examples $$work && \
-	CAIRN_DRIVER_EXAMPLES=$$work $(NEXTEST) $(WORKSPACE) --test e2e --run-ignored only -- shard_aware_drivers::
+	CAIRN_DRIVER_EXAMPLES=$$work $(NEXTEST) $(WORKSPACE) --test e2e --run-ignored only -- shard_aware_drivers:: retry_examples::
 ASYNC_COPIES := $(COMPILE) --quiet $(WORKSPACE) --bin cairn --message-format json | scripts/async-copies
 TEST_CONSOLE := scripts/install-tools console && scripts/console check && scripts/console test $(QUICK_CAIRN)
 
@@ -78,6 +78,7 @@ help::
 	@echo "  test-console [PARTS=cluster]  check the web console and run its tests in server/http/console/tests"
 	@echo "  plugin-examples               install Rust for WebAssembly; build and test the plugin template and examples"
 	@echo "  record SQL=joins              record PostgreSQL's output for that file"
+	@echo "  reference                     regenerate the settings and views in docs/user/reference.md"
 	@echo "  smoke                         run a few end-to-end tests against the release build"
 	@echo "  fmt, clippy, ruff             check the formatting; lint the Rust code; lint the Python tests and scripts"
 	@echo "  api [RELEASE=0.3.0]           compare the public Rust items with those of all releases, or record them"
@@ -199,6 +200,9 @@ smoke: test-tools build
 record: quick-tools
 	scripts/with-postgres sh -c 'CAIRN_RECORD_PORT=$$CAIRN_COMPARE_PORT $(E2E_TESTS) --exact sql::answers_are_those_of_postgresql'
 
+reference: quick
+	CAIRN_BIN=$(QUICK_CAIRN) CAIRN_REWRITE=1 $(E2E_TESTS) --exact reference::the_reference_is_current
+
 # WRITER is the server binary that writes the fixture. The default is this commit's quick build.
 fixture: $(if $(WRITER),quick-tools,quick)
 	case "$(NAME)" in archive-* | cluster-* | cores-* | format-*) writer='fixture::write_a' ;; *) writer='fixture_objects::write_a' ;; esac; \
@@ -269,4 +273,4 @@ bindings: tools wasm
 
 .PHONY: help tools test-tools build run cluster demo test test-bindings test-console plugin-examples check smoke record
 .PHONY: fixture api fmt ruff clippy doc dist console bindings drivers test-drivers wasm playground test-wasm
-.PHONY: quick-tools quick old-release async-copies audit test-steps-cargo test-steps-other
+.PHONY: reference quick-tools quick old-release async-copies audit test-steps-cargo test-steps-other

@@ -7,7 +7,7 @@
 //! | `output` | The last lines that the preceding command or SQL line prints. |
 //! | `yaml`, `toml` | Must be a valid configuration, and is saved as `cairn.yaml` or `cairn.toml`. |
 //! | `rust`, `shell`, `text` | Not run: library calls, Cargo, Docker and syntax summaries. |
-//! | `c`, `go`, `js`, `python` | Run by `scripts/test-bindings` instead. |
+//! | `c`, `go`, `java`, `js`, `python` | Run by `scripts/test-bindings` or `retry_examples` instead. |
 //!
 //! The documented ports and `/tmp/` are replaced by free ports and the page's directory. A command is repeated until it
 //! succeeds and prints the documented output, because clusters converge asynchronously. Of the `make` commands, only
@@ -55,13 +55,19 @@ const PAGES: &[(&str, usize)] = &[
     ("docs/user/publications.md", 1),
     ("docs/user/quotas.md", 1),
     ("docs/user/redis.md", 3),
+    ("docs/user/reference.md", 1),
     ("docs/user/replication.md", 7),
+    ("docs/user/retries.md", 2),
+    ("docs/user/schema-design.md", 3),
     ("docs/user/security.md", 2),
     ("docs/user/sharding.md", 10),
     ("docs/user/shell.md", 3),
-    ("docs/user/sql.md", 3),
+    ("docs/user/sizing.md", 1),
+    ("docs/user/sql.md", 9),
     ("docs/user/subscriptions.md", 1),
     ("docs/user/time-travel.md", 3),
+    ("docs/user/troubleshooting.md", 1),
+    ("docs/user/tutorial.md", 10),
 ];
 
 const PSQL: &str = "psql -h 127.0.0.1 -p 4327 -U postgres -v ON_ERROR_STOP=1";
@@ -280,7 +286,7 @@ fn run_page(page: &str) {
             "sql" => terminal.run_sql(block, expected),
             "yaml" | "toml" => terminal.check_configuration(language, block),
             "output" => assert!(matches!(blocks[index - 1].0, "sh" | "sql"), "{page}: output without a command"),
-            "rust" | "shell" | "text" | "c" | "go" | "js" | "python" => {}
+            "rust" | "shell" | "text" | "c" | "go" | "java" | "js" | "python" => {}
             _ => panic!("{page}: unknown fence language \"{language}\""),
         }
         executed += usize::from(matches!(language, "sh" | "sql"));
@@ -289,7 +295,8 @@ fn run_page(page: &str) {
     assert!(executed >= *minimum, "{page}: only {executed} blocks were run");
 }
 
-const CLUSTER_PAGES: [&str; 3] = ["docs/user/replication.md", "docs/user/sharding.md", "docs/user/backup.md"];
+const CLUSTER_PAGES: [&str; 4] =
+    ["docs/user/replication.md", "docs/user/sharding.md", "docs/user/backup.md", "docs/user/tutorial.md"];
 
 #[test]
 fn single_server_examples_work() {
@@ -311,6 +318,11 @@ fn sharding_examples_work() {
 #[test]
 fn backup_examples_work() {
     run_page(CLUSTER_PAGES[2]);
+}
+
+#[test]
+fn the_tutorial_works() {
+    run_page(CLUSTER_PAGES[3]);
 }
 
 #[test]

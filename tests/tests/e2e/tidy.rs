@@ -174,7 +174,8 @@ const FIXED_NAMES: &[&str] = &[
     "Stream::Elsewhere",
     "    Elsewhere,",
     "CountBeforeAllPromise",
-    // A serialization crate, and the trait that wit-bindgen generates.
+    // A module of Node.js, a serialization crate, and the trait that wit-bindgen generates.
+    "node:timers/promises",
     "postcard::",
     "`postcard`",
     "component::Guest",
