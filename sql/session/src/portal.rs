@@ -31,8 +31,6 @@ use crate::{dispatch, replan};
 
 /// The estimated memory of a named statement, portal or cursor, apart from its text and values.
 pub(crate) const OBJECT_BYTES: usize = 1 << 10;
-/// The estimated memory of a bound statement and its plan, per byte of its text.
-const BYTES_PER_TEXT_BYTE: usize = 16;
 
 /// A prepared statement of a session.
 #[derive(Debug)]
@@ -248,7 +246,7 @@ fn charge_named(
 pub(crate) fn charge_statement(backend: &Backend, name: &str, prepared: &Prepared) -> Result<MemoryCharge, SqlError> {
     match backend.mobility == Mobility::OnCoordinator || backend.repeats_failures() {
         true => Ok(MemoryCharge::default()),
-        false => charge_named(|| backend.memory_quota(), name, || prepared.text.len() * BYTES_PER_TEXT_BYTE),
+        false => charge_named(|| backend.memory_quota(), name, || prepared.memory_bytes()),
     }
 }
 
@@ -321,8 +319,8 @@ fn result_columns(named: &NamedObjects, prepared: &Prepared) -> Columns {
 /// Describes an EXECUTE or a FETCH again, because its prepared statement or cursor may have been replaced since Parse.
 #[inline]
 fn with_current_columns(objects: &NamedObjects, statement: Rc<NamedStatement>) -> Rc<NamedStatement> {
-    let names_object = statements::utility_of(&statement.prepared.borrow())
-        .is_some_and(|utility| matches!(utility, Utility::Execute { .. } | Utility::Fetch { .. }));
+    let names_object =
+        matches!(statement.prepared.borrow().utility(), Some(Utility::Execute { .. } | Utility::Fetch { .. }));
     if !names_object {
         return statement;
     }

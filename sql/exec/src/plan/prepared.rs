@@ -233,6 +233,21 @@ impl Prepared {
         self.bound.as_ref().map(|bound| &bound.statement)
     }
 
+    /// Returns the bound statement, if it is a utility statement.
+    #[doc(hidden)]
+    #[inline]
+    pub fn utility(&self) -> Option<&Utility> {
+        if let Statement::Utility(utility) = self.statement()? { Some(utility) } else { None }
+    }
+
+    /// Estimates the memory of the bound statement and its plan.
+    #[doc(hidden)]
+    #[inline]
+    pub fn memory_bytes(&self) -> usize {
+        const BYTES_PER_TEXT_BYTE: usize = 16;
+        self.text.len() * BYTES_PER_TEXT_BYTE
+    }
+
     /// Returns what it needs to run.
     #[inline]
     pub(crate) fn needs(&self) -> Needs {

@@ -14,7 +14,7 @@ use cairn_sql_exec::transaction::table_locks;
 use cairn_sql_types::Datum;
 
 use crate::local::objects;
-use crate::local::statements::{AUTOCOMMITS_BEFORE_MOVE, is_autocommit, may_run, utility_of};
+use crate::local::statements::{AUTOCOMMITS_BEFORE_MOVE, is_autocommit, may_run};
 use crate::long_messages::LONG_BYTES;
 use crate::state::{NamedObjects, SessionStateExt};
 
@@ -61,7 +61,7 @@ pub(crate) fn should_leave(
     );
     let is_delegate = backend.session_state.get().movement.is_delegate;
     let is_control = matches!(
-        utility_of(prepared),
+        prepared.utility(),
         Some(Utility::Begin { .. } | Utility::SetTransaction(_) | Utility::Commit { .. } | Utility::Rollback { .. })
     );
     let is_eligible = is_first
@@ -125,7 +125,7 @@ fn is_for_shards(backend: &mut Backend, prepared: &Prepared, params: &[Datum], i
         return true;
     }
     let runs_others =
-        prepared.calls_procedures() || matches!(utility_of(prepared), Some(Utility::Call(_) | Utility::Execute { .. }));
+        prepared.calls_procedures() || matches!(prepared.utility(), Some(Utility::Call(_) | Utility::Execute { .. }));
     match prepared.tables().is_empty() {
         true => (runs_others || backend.in_block()) && count_requests(backend) > 0,
         false => !is_autocommit || matches!(prepared.statement(), Some(Statement::Insert(_))),

@@ -24,7 +24,7 @@ use futures::FutureExt;
 
 use crate::core::Core;
 use crate::local::MovingSession;
-use crate::local::statements::{is_autocommit, utility_of};
+use crate::local::statements::is_autocommit;
 use crate::session::Session;
 use crate::state::NamedObjects;
 
@@ -151,7 +151,7 @@ pub(crate) fn classify(backend: &Backend, prepared: &Prepared, options: ResultOp
 /// Modes change only before the first statement, so the primary core can begin the same transaction from them.
 #[inline]
 pub(super) fn is_control(backend: &Backend, prepared: &Prepared) -> bool {
-    match utility_of(prepared) {
+    match prepared.utility() {
         Some(Utility::Begin { .. }) => matches!(backend.state, TransactionState::Idle),
         Some(Utility::SetTransaction(_)) => backend.in_block() && !has_run_statement(backend),
         Some(Utility::Commit { chain } | Utility::Rollback { chain }) => !*chain,

@@ -6,7 +6,6 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use cairn_sql_binder::tree::Statement;
 use cairn_sql_binder::utility::Utility;
 use cairn_sql_distributed::query::admission::{Admission, admission, copy_locks, count_requests, shard_of};
 use cairn_sql_exec::backend::Backend;
@@ -61,14 +60,6 @@ fn movement(state: &mut Slot<SessionSlot>) -> &mut Movement {
     &mut state.get_mut().movement
 }
 
-#[inline]
-pub(crate) fn utility_of(prepared: &Prepared) -> Option<&Utility> {
-    match prepared.statement()? {
-        Statement::Utility(utility) => Some(utility),
-        _ => None,
-    }
-}
-
 /// Returns whether the statement is a transaction of its own.
 pub(crate) fn is_autocommit(transaction: &TransactionState, options: ResultOptions<'_>) -> bool {
     options.alone && matches!(transaction, TransactionState::Idle)
@@ -76,7 +67,7 @@ pub(crate) fn is_autocommit(transaction: &TransactionState, options: ResultOptio
 
 /// Returns whether a coordinator would start a client's statement.
 pub(crate) fn may_run(backend: &mut Backend, prepared: &Prepared) -> bool {
-    let is_current = match utility_of(prepared) {
+    let is_current = match prepared.utility() {
         Some(Utility::Prepare { name, .. }) if !portal::copy_may_store(backend, name) => return false,
         // Only the original session can show the name in `pg_stat_activity`.
         Some(Utility::Set { name, .. })
@@ -107,7 +98,7 @@ pub(crate) async fn run(
     let StatementContext { prepared, params, options, .. } = *statement;
     admit(backend, prepared, params, options)?;
     conflicts::begin_statement(backend, statement);
-    let (mark, requests, utility) = (client.mark(), count_requests(backend), utility_of(prepared));
+    let (mark, requests, utility) = (client.mark(), count_requests(backend), prepared.utility());
     let is_attempt = !backend.is_failed() && admission(backend, prepared) == Admission::Attempt;
     if is_attempt {
         begin_attempt(backend)?;
@@ -143,7 +134,7 @@ fn admit(
     options: ResultOptions<'_>,
 ) -> Result<(), Failure> {
     if has_move_error(backend.session_state.get(), &backend.state)
-        && matches!(utility_of(prepared), Some(Utility::Commit { .. } | Utility::Rollback { .. }))
+        && matches!(prepared.utility(), Some(Utility::Commit { .. } | Utility::Rollback { .. }))
     {
         return Ok(());
     }
@@ -153,7 +144,7 @@ fn admit(
     if matches!(backend.state, TransactionState::Idle) {
         movement(&mut backend.session_state).progress.statements = 0;
     }
-    let is_refused = match utility_of(prepared) {
+    let is_refused = match prepared.utility() {
         None | Some(Utility::Commit { .. } | Utility::Rollback { .. }) => {
             is_handover_forced(&backend.settings, backend.session_state.get())
         }
@@ -164,7 +155,7 @@ fn admit(
     {
         return Err(Failure::Move);
     }
-    if let Some(Utility::Copy(copy)) = utility_of(prepared).filter(|_| !backend.is_failed()) {
+    if let Some(Utility::Copy(copy)) = prepared.utility().filter(|_| !backend.is_failed()) {
         table_locks::lock_statement(backend, prepared)?;
         let locks = copy_locks(&backend.catalog(), copy);
         table_locks::list(backend, locks.into_iter())?;

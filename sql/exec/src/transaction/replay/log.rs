@@ -30,8 +30,6 @@ use crate::transaction::state::TransactionState;
 const LOG_BYTES_MAX: usize = 16 << 20;
 /// So is one that exceeds this fraction of what the role's memory limit leaves, which its statements may need.
 const QUOTA_DIVISOR: usize = 16;
-/// The estimated memory of a bound statement and its plan, per byte of its text.
-const BYTES_PER_TEXT_BYTE: usize = 16;
 /// An idle session keeps room for this many entries.
 const ENTRIES_KEPT: usize = 64;
 
@@ -137,11 +135,6 @@ impl ReplayLog {
         }
         self.check_not_failed()
     }
-}
-
-#[inline]
-pub(super) fn utility_of(prepared: &Prepared) -> Option<&Utility> {
-    if let Statement::Utility(utility) = prepared.statement()? { Some(utility) } else { None }
 }
 
 /// Returns whether a replay leaves the effect of this statement in place.
@@ -265,7 +258,7 @@ pub(super) fn append(
         return;
     };
     let is_validated = active.isolation == IsolationLevel::Serializable && active.access == Access::ReadWrite;
-    let can_follow = match utility_of(prepared) {
+    let can_follow = match prepared.utility() {
         // AND CHAIN has begun another transaction.
         Some(Utility::Commit { .. } | Utility::Rollback { .. }) if done.is_ok() => return begin_log(backend),
         Some(utility) if is_validated && survives_rewind(utility) => return,
@@ -282,7 +275,7 @@ pub(super) fn append(
     let is_repeated =
         matches!(log.entries.last(), Some(Entry { statement: Logged::Local(last), .. }) if Rc::ptr_eq(last, prepared));
     log.bytes += size_of::<Entry>()
-        + if is_repeated { 0 } else { prepared.text.len() * BYTES_PER_TEXT_BYTE }
+        + if is_repeated { 0 } else { prepared.memory_bytes() }
         + if let Outcome::Failed(fields) = &outcome { fields.len() } else { 0 }
         + footprint::of_all(params)
         + answer.memory_bytes()

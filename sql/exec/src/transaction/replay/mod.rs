@@ -23,7 +23,7 @@ use cairn_txn::{Conflict, Rerun, TxnError};
 use self::answer::{Answer, Output, Recorder};
 pub(crate) use self::log::ReplayLog;
 pub use self::log::{MovingLog, begin_entry, cancel_entry, check_statement};
-use self::log::{begin_execution, end_execution, forbid_because, utility_of};
+use self::log::{begin_execution, end_execution, forbid_because};
 use self::repeat::Replays;
 use crate::backend::Backend;
 use crate::client::Client;
@@ -49,7 +49,7 @@ pub async fn run(
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
     conflicts::begin_statement(backend, statement);
-    if matches!(utility_of(statement.prepared), Some(Utility::Commit { .. } | Utility::PrepareTransaction(_)))
+    if matches!(statement.prepared.utility(), Some(Utility::Commit { .. } | Utility::PrepareTransaction(_)))
         && is_commit_at_risk(backend)
     {
         prepare_commit(backend, ClientRef::new(client)).await?;
