@@ -135,6 +135,10 @@ mod selected {
         MoveWithoutChanges: "moving a table loses the changes committed during the copy",
         LookAtOldPlaces: "a reader with an older snapshot looks for moved rows on their new shard",
         DropParticipant: "a hand-over loses the transaction's participant",
+        ReplayIgnoresRowCount: "a replay does not compare the row count of a command tag",
+        ReplayIgnoresNotice: "a replay does not compare the notices of a DO block",
+        ReplayKeepsSetting: "a replay begins with the settings that a later statement has made",
+        ReplayReusesValue: "a replay uses a logged volatile value twice",
     } threads {
         PublishRelaxed: "memtx publishes an edge of the tree without release ordering",
         FreeAtOnce: "memtx frees replaced nodes without waiting for readers",
