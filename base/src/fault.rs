@@ -70,6 +70,8 @@ mod selected {
     faults! { simulator {
         SkipPointValidation: "a commit does not validate the rows it read",
         SkipRangeValidation: "a commit does not validate the ranges it read",
+        FilterTestsOneVersion: "validation tests only the new version of a row against a scan's filter",
+        ForgetExcusedRow: "validation excuses an index entry without adding its row to the read set",
         SkipGuards: "a commit does not validate the reads of constraint checks",
         ForgetTheWindow: "validation treats keys evicted from the window of recent commits as unchanged",
         ReuseATimestamp: "a commit takes the timestamp of the one before",

@@ -29,9 +29,20 @@
 //!
 //! One thread owns a shard, so nothing runs between a commit's validation and its publication. A serializable
 //! transaction records every key and range that it reads, all at one snapshot. At commit, the [`Validator`] checks that
-//! no later commit wrote to any of them, or at least to the columns that were read ([`ColumnReadSet`]). If so, running
-//! the whole transaction at its commit would have given the same results, and its writes become visible at that same
-//! point. All transactions are therefore equivalent to a serial execution in commit order.
+//! no later commit wrote to any of them. If so, running the whole transaction at its commit would have given the same
+//! results, and its writes become visible at that same point. All transactions are therefore equivalent to a serial
+//! execution in commit order.
+//!
+//! The argument needs only the same results, so validation may excuse a write that the reader could not have noticed
+//! ([`ColumnReadSet`]). A scan returns some columns of the rows that pass its filter, in key order. If each written key
+//! has no passing row at the snapshot and none now, or two with the same columns, the scan returns the same sequence at
+//! both times. Everything above the scan sees only that sequence. The versions in between do not matter, because the
+//! transaction is ordered at neither of them. A filter that fails or is unknown for a version excuses nothing.
+//!
+//! An index scan depends on the entries in its range and on their rows, and it records both. An entry that was written
+//! later stands for its row at each of the two times. If the entry is excused, its row joins the read set with the same
+//! filter, as if the scan had found and rejected it. The read set is then that of a scan at the newer time, so a later
+//! validation may start from there. A prepared transaction protects its whole read set, without filters.
 //!
 //! A transaction without writes is equivalent to one that ran at its snapshot, which is a prefix of that order. It
 //! needs no validation, and the read-only anomaly cannot occur. Both the commit and the snapshot lie between a
@@ -42,8 +53,11 @@
 //! another. A writer that leaves the queue finds a version newer than its snapshot. *Snapshot extension* then validates
 //! its reads and advances its snapshot, as if it had begun later. Only a real conflict fails with 40001.
 //!
-//! Even then a session may *rewind* the transaction (`shard/rerun.rs`) and run it again. That leaves nothing but its
-//! locks, which the argument does not need, so it covers the new execution as it covers a new transaction.
+//! Even then a session may *rewind* the transaction (`shard/rerun.rs`) and *replay* its statements. A rewind leaves
+//! nothing but the locks, which the argument does not need, so the new execution is serialized at its commit like any
+//! other. It remains to show that the client would have sent these statements. The client knows only its answers, and
+//! the session continues only if every answer is the same as before. By induction over the statements, a client that
+//! began at the new snapshot would have sent the same ones. The writes may differ, because the client has not seen them.
 //!
 //! Weaker levels record no reads. REPEATABLE READ is snapshot isolation, in which the first updater wins. READ
 //! COMMITTED takes a snapshot for each statement, and restarts a statement that finds a newer row. PostgreSQL rechecks
@@ -142,6 +156,8 @@ pub use shard::{
 };
 #[doc(hidden)]
 pub use shard::{ConflictSite, Parts, Readers, Rerun, move_transactions};
+#[doc(hidden)]
+pub use shard::{SlicedValidation, ValidationStep};
 #[doc(hidden)]
 pub use shared_clock::{SharedClock, SnapshotPin};
 pub use subscription::ChangeSubscription;

@@ -4,7 +4,7 @@ use std::num::NonZeroU32;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use cairn_base::SpaceId;
+use cairn_base::{SpaceId, Timestamp};
 use cairn_engine_api::{Direction, KeyRange};
 use rustc_hash::FxHashMap;
 
@@ -22,6 +22,9 @@ pub enum Read<'a> {
 /// The number of recent column sets that are searched before a duplicate is stored.
 const RECENT_COLUMN_SETS: usize = 8;
 
+/// Filters may take up this part of a read set. Further scans have none, so that they do not make it collapse.
+const FILTER_SHARE: usize = 16;
+
 /// A recorded read with its space and columns.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Remembered<'a> {
@@ -31,6 +34,21 @@ pub(crate) struct Remembered<'a> {
     pub(crate) columns: Option<&'a Arc<dyn ColumnReadSet>>,
 }
 
+/// The row of an index entry that entered a range after the range was read, and that the read's filter rejects.
+#[derive(Debug)]
+pub(crate) struct ExcusedRow {
+    /// The position of the read of the range. The row has the same filter, and is forgotten with it.
+    pub(crate) origin: usize,
+    pub(crate) space: SpaceId,
+    pub(crate) key: Vec<u8>,
+}
+
+impl ExcusedRow {
+    fn memory_bytes(&self) -> usize {
+        size_of::<Self>() + self.key.len()
+    }
+}
+
 /// The reads of one transaction, in order. Their keys are stored in one arena.
 #[derive(Debug)]
 pub(crate) struct ReadSet {
@@ -38,6 +56,14 @@ pub(crate) struct ReadSet {
     reads: Vec<Stored>,
     /// The column sets of the reads. They are only ever cleared together.
     column_sets: Vec<Arc<dyn ColumnReadSet>>,
+    /// The positions of the column sets with filters, by their addresses, so that each is counted once.
+    filters: FxHashMap<usize, NonZeroU32>,
+    /// They count as reads. A later statement's restart must not remove them, so they are not among `reads`.
+    excused: Vec<ExcusedRow>,
+    /// The memory of the filters and the excused rows.
+    filter_bytes: usize,
+    /// All reads have been validated up to this timestamp. A new read resets it to zero.
+    valid_at: Timestamp,
     /// Incremented by each collapse, which invalidates earlier marks.
     epoch: u32,
     /// The end of the reads that a collapse produced. They are never truncated.
@@ -86,6 +112,10 @@ impl ReadSet {
             arena: Vec::new(),
             reads: Vec::new(),
             column_sets: Vec::new(),
+            filters: FxHashMap::default(),
+            excused: Vec::new(),
+            filter_bytes: 0,
+            valid_at: Timestamp::ZERO,
             epoch: 0,
             collapsed: ReadMark::default(),
             bytes_max,
@@ -102,18 +132,67 @@ impl ReadSet {
     /// Returns the memory of the recorded reads.
     #[inline]
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.arena.len() + size_of_val(&*self.reads) + size_of_val(&*self.column_sets)
+        self.arena.len() + size_of_val(&*self.reads) + size_of_val(&*self.column_sets) + self.filter_bytes
+    }
+
+    /// Returns whether any read is limited to some columns or rows.
+    #[inline]
+    pub(crate) fn has_column_sets(&self) -> bool {
+        !self.column_sets.is_empty()
+    }
+
+    /// Returns whether there is room for another filter.
+    pub(crate) fn accepts_filters(&self) -> bool {
+        self.filter_bytes < self.bytes_max / FILTER_SHARE
     }
 
     /// Iterates over all recorded reads.
     pub(crate) fn iter(&self) -> impl Iterator<Item = Remembered<'_>> {
-        self.reads.iter().map(|stored| self.resolve(stored))
+        let excused = self.excused.iter().map(|row| self.resolve_excused(row));
+        self.reads.iter().map(|stored| self.resolve(stored)).chain(excused)
+    }
+
+    /// Returns the read at this position of [`Self::iter`].
+    #[inline]
+    pub(crate) fn get(&self, position: usize) -> Option<Remembered<'_>> {
+        match self.reads.get(position) {
+            Some(stored) => Some(self.resolve(stored)),
+            None => self.excused.get(position - self.reads.len()).map(|row| self.resolve_excused(row)),
+        }
     }
 
     /// Iterates over the reads made before `mark`.
     pub(crate) fn before(&self, mark: ReadMark) -> impl Iterator<Item = Remembered<'_>> {
         let upto = self.effective(mark).reads;
-        self.reads[..upto].iter().map(|stored| self.resolve(stored))
+        let excused = self.excused.iter().filter(move |row| row.origin < upto).map(|row| self.resolve_excused(row));
+        self.reads[..upto].iter().map(|stored| self.resolve(stored)).chain(excused)
+    }
+
+    /// Returns the timestamp up to which all reads have been validated, or zero.
+    #[inline]
+    pub(crate) fn valid_at(&self) -> Timestamp {
+        self.valid_at
+    }
+
+    /// Records that all reads are valid at `at`, and adds the rows on which that depends.
+    #[inline]
+    pub(crate) fn set_valid(&mut self, at: Timestamp, excused: Vec<ExcusedRow>) {
+        // An empty set is not cleared, so it would pass the timestamp on to the next transaction.
+        if self.used {
+            self.valid_at = at;
+        }
+        if !excused.is_empty() {
+            self.add_excused(excused);
+        }
+    }
+
+    #[cold]
+    fn add_excused(&mut self, rows: Vec<ExcusedRow>) {
+        self.filter_bytes += rows.iter().map(ExcusedRow::memory_bytes).sum::<usize>();
+        self.excused.extend(rows);
+        if self.memory_bytes() > self.collapse_at {
+            self.collapse();
+        }
     }
 
     /// Records a read of one key, limited to the columns in `columns`.
@@ -130,7 +209,12 @@ impl ReadSet {
     }
 
     /// Records a read of a range, limited to the columns in `columns`.
-    fn range_of_columns(&mut self, space: SpaceId, range: KeyRange<'_>, columns: Option<&Arc<dyn ColumnReadSet>>) {
+    pub(crate) fn range_of_columns(
+        &mut self,
+        space: SpaceId,
+        range: KeyRange<'_>,
+        columns: Option<&Arc<dyn ColumnReadSet>>,
+    ) {
         let start = self.store_bound(range.start);
         let end = self.store_bound(range.end);
         self.push(space, StoredRead::Range(start, end), columns);
@@ -179,21 +263,35 @@ impl ReadSet {
         let mark = self.effective(mark);
         self.reads.truncate(mark.reads);
         self.arena.truncate(mark.arena);
+        for row in self.excused.extract_if(.., |row| row.origin >= mark.reads) {
+            self.filter_bytes -= row.memory_bytes();
+        }
     }
 
     pub(crate) fn clear(&mut self) {
         if !std::mem::take(&mut self.used) {
             return;
         }
-        self.reads.clear();
-        self.column_sets.clear();
-        self.arena.clear();
+        self.remove_all();
         self.arena.shrink_to(4096);
         self.reads.shrink_to(256);
         self.column_sets.shrink_to(256);
         self.collapsed = ReadMark::default();
         self.epoch = 0;
         self.collapse_at = self.bytes_max;
+        self.valid_at = Timestamp::ZERO;
+    }
+
+    #[inline]
+    fn remove_all(&mut self) {
+        self.reads.clear();
+        self.column_sets.clear();
+        self.arena.clear();
+        if std::mem::take(&mut self.filter_bytes) > 0 {
+            self.filters.clear();
+            self.filters.shrink_to(64);
+            self.excused = Vec::new();
+        }
     }
 
     fn effective(&self, mark: ReadMark) -> ReadMark {
@@ -217,16 +315,24 @@ impl ReadSet {
     fn intern_column_set(&mut self, columns: &Arc<dyn ColumnReadSet>) -> NonZeroU32 {
         let recent = self.column_sets.iter().enumerate().rev().take(RECENT_COLUMN_SETS);
         let known = recent.filter(|(_, known)| Arc::ptr_eq(known, columns)).map(|(number, _)| number).next();
-        let number = known.unwrap_or_else(|| {
-            self.column_sets.push(Arc::clone(columns));
-            self.column_sets.len() - 1
-        });
-        NonZeroU32::MIN.saturating_add(number as u32)
+        if let Some(number) = known {
+            return NonZeroU32::MIN.saturating_add(number as u32);
+        }
+        let (position, bytes) = (NonZeroU32::MIN.saturating_add(self.column_sets.len() as u32), columns.memory_bytes());
+        if bytes > 0 {
+            let known = *self.filters.entry(Arc::as_ptr(columns).addr()).or_insert(position);
+            if known != position {
+                return known;
+            }
+            self.filter_bytes += bytes;
+        }
+        self.column_sets.push(Arc::clone(columns));
+        position
     }
 
     fn push(&mut self, space: SpaceId, what: StoredRead, columns: Option<&Arc<dyn ColumnReadSet>>) {
         let columns = columns.map(|columns| self.intern_column_set(columns));
-        self.used = true;
+        (self.used, self.valid_at) = (true, Timestamp::ZERO);
         self.reads.push(Stored { space, what, columns });
         if self.memory_bytes() > self.collapse_at {
             self.collapse();
@@ -259,6 +365,10 @@ impl ReadSet {
         Remembered { space: stored.space, read, columns }
     }
 
+    fn resolve_excused<'s>(&'s self, row: &'s ExcusedRow) -> Remembered<'s> {
+        Remembered { space: row.space, read: Read::Point(&row.key), ..self.resolve(&self.reads[row.origin]) }
+    }
+
     /// Replaces all reads by one covering range per space.
     fn collapse(&mut self) {
         let mut covers: FxHashMap<SpaceId, Cover> = FxHashMap::default();
@@ -277,9 +387,7 @@ impl ReadSet {
                 }
             }
         }
-        self.reads.clear();
-        self.column_sets.clear();
-        self.arena.clear();
+        self.remove_all();
         for (space, (start, end)) in &covers {
             let start = self.store_bound(start.as_ref().map(Vec::as_slice));
             let end = self.store_bound(end.as_ref().map(Vec::as_slice));
@@ -322,6 +430,23 @@ mod tests {
         reads.truncate(mark);
         let left: Vec<_> = reads.iter().map(|left| (left.space, left.read)).collect();
         assert_eq!(left, [(SPACE, Read::Point(b"a"))]);
+    }
+
+    #[test]
+    fn an_excused_row_lasts_as_long_as_the_read_of_its_range() {
+        let mut reads = ReadSet::new(1 << 20);
+        let start = reads.mark();
+        reads.range(SPACE, KeyRange::ALL);
+        let (mark, bytes) = (reads.mark(), reads.memory_bytes());
+        reads.range(SPACE, KeyRange::ALL);
+        let row = |origin: usize| ExcusedRow { origin, space: SpaceId(8), key: vec![origin as u8] };
+        reads.set_valid(Timestamp(5), vec![row(1), row(0)]);
+        assert_eq!((reads.iter().count(), reads.before(mark).count()), (4, 2));
+        reads.truncate(mark);
+        assert_eq!(reads.get(1).map(|left| (left.space, left.read)), Some((SpaceId(8), Read::Point(&[0]))));
+        assert_eq!(reads.memory_bytes(), bytes + row(0).memory_bytes());
+        reads.truncate(start);
+        assert_eq!(reads.memory_bytes(), 0);
     }
 
     #[test]

@@ -7,6 +7,7 @@ use cairn_base::{LogIndex, SpaceId, Timestamp};
 use cairn_engine_api::{Direction, EngineError, Entry, KeyRange};
 
 use crate::change_feed::ChangeFeed;
+use crate::column_read_set::ColumnReadSet;
 use crate::cursor::{Merge, Pulled};
 use crate::engines::Engines;
 use crate::readset::ReadSet;
@@ -35,6 +36,8 @@ pub struct SnapshotView {
     /// Whether `own` also has rows of other transactions, whose reads must be recorded.
     pub(crate) has_late_commits: bool,
     pub(crate) reads: Arc<ReadLog>,
+    /// The columns and rows to which its reads are limited. `None` means whole rows.
+    pub(crate) columns: Option<Arc<dyn ColumnReadSet>>,
     pub(crate) feed: Option<Arc<ChangeFeed>>,
     pub(crate) feed_wanted: Arc<AtomicBool>,
 }
@@ -57,6 +60,19 @@ impl SnapshotView {
     #[must_use]
     pub fn unrecorded(&self) -> Self {
         Self { reads: Arc::new(ReadLog::new(false, 0)), ..self.clone() }
+    }
+
+    /// Returns a copy for the scan of one table, which uses only these columns and rows.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_columns(&self, columns: Arc<dyn ColumnReadSet>) -> Self {
+        Self { columns: Some(columns), ..self.clone() }
+    }
+
+    /// Returns whether its reads enter a log that has room for another filter.
+    #[doc(hidden)]
+    pub fn accepts_filters(&self) -> bool {
+        self.reads.with(|reads| reads.accepts_filters()).unwrap_or(false)
     }
 
     /// Returns the change feed, or `None` if none was requested before this view was created.
@@ -82,7 +98,7 @@ impl SnapshotView {
     /// Records a read of the whole space, as a full scan would. Used when the rows are read from a cache.
     pub fn depends_on(&self, space: SpaceId) {
         if !self.own.created(space) {
-            self.reads.with(|reads| reads.range(space, KeyRange::ALL));
+            self.reads.with(|reads| reads.range_of_columns(space, KeyRange::ALL, self.columns.as_ref()));
         }
     }
 
@@ -109,7 +125,7 @@ impl SnapshotView {
         if self.own.has_whole(space) {
             return Ok(false);
         }
-        self.reads.with(|reads| reads.point(space, key, None));
+        self.reads.with(|reads| reads.point(space, key, self.columns.as_ref()));
         self.engines.of(space)?.engine.get(space, key, self.own.read_timestamp(space, self.at), out)
     }
 
@@ -129,14 +145,14 @@ impl SnapshotView {
             }
         };
         let merge = Merge::new(direction, own, None, engine);
-        Ok(ViewCursor { merge, reads: &self.reads, space, range, direction, pulled: Pulled::default() })
+        Ok(ViewCursor { merge, view: self, space, range, direction, pulled: Pulled::default() })
     }
 }
 
 /// A scan of a [`SnapshotView`]. An entry is valid until the next call. Dropping the cursor records the read.
 pub struct ViewCursor<'a> {
     merge: Merge<'a>,
-    reads: &'a ReadLog,
+    view: &'a SnapshotView,
     space: SpaceId,
     range: KeyRange<'a>,
     direction: Direction,
@@ -148,7 +164,7 @@ impl ViewCursor<'_> {
     #[expect(clippy::should_implement_trait, reason = "a lending cursor is no Iterator")]
     pub fn next(&mut self) -> Result<Option<Entry<'_>>, EngineError> {
         let entry = self.merge.next()?;
-        self.pulled.note(entry.as_ref(), self.reads.is_tracking());
+        self.pulled.note(entry.as_ref(), self.view.reads.is_tracking());
         Ok(entry)
     }
 }
@@ -156,7 +172,8 @@ impl ViewCursor<'_> {
 impl Drop for ViewCursor<'_> {
     fn drop(&mut self) {
         if let Some(last) = self.pulled.upto() {
-            self.reads.with(|reads| reads.pulled(self.space, self.range, self.direction, last, None));
+            let SnapshotView { reads, columns, .. } = self.view;
+            reads.with(|reads| reads.pulled(self.space, self.range, self.direction, last, columns.as_ref()));
         }
     }
 }

@@ -1,12 +1,13 @@
 //! The execution context that all operators of a query share.
 
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use cairn_sql_binder::tree::Expr as Tree;
 use cairn_sql_catalog::functions::Facts;
+use cairn_sql_catalog::hidden_rows::BarrierReads;
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_types::kernel::{EvalContext, EvalSettings, Function, Host};
 use cairn_sql_types::zone::Zone;
@@ -43,6 +44,8 @@ pub(crate) struct Run {
     pub(crate) progress: Arc<Progress>,
     /// The rows of the system relations read so far.
     pub(crate) computed: SystemRowCache,
+    /// The relations behind security barriers, once a scan's filter has needed them.
+    pub(crate) barrier_reads: OnceLock<BarrierReads>,
     pub(crate) assumptions: Assumptions,
     pub(crate) cancel: Arc<AtomicBool>,
     /// Set when the query has ended or its consumer has dropped the rows.
@@ -69,6 +72,7 @@ impl Run {
             measured: None,
             progress: Arc::default(),
             computed: SystemRowCache::default(),
+            barrier_reads: OnceLock::new(),
             assumptions: Assumptions::default(),
             cancel: Arc::default(),
             stop: Arc::default(),

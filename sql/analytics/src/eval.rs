@@ -44,6 +44,11 @@ pub(crate) fn eval_once(expr: &Expr, context: &EvalContext<'_>, row: &[Datum]) -
     }
 }
 
+/// Compiles an expression without inputs.
+pub(crate) fn compile_constant(expr: &Expr) -> Option<Code> {
+    cairn_sql_eval::compile(expr, &mut Inputs { hashes: false }).ok()
+}
+
 /// Maps every column to the same position in the frame's only row.
 struct Inputs {
     /// Whether long IN lists are hashed, which pays off only over several rows.

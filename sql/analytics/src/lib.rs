@@ -333,6 +333,7 @@ impl Analytics {
             measured: input.measured,
             progress,
             computed: leaf::SystemRowCache::default(),
+            barrier_reads: Default::default(),
             assumptions: Assumptions::default(),
             cancel: input.cancel,
             stop: Arc::default(),

@@ -68,6 +68,8 @@ mod filenode;
 pub mod functions;
 #[doc(hidden)]
 pub mod generated_names;
+#[doc(hidden)]
+pub mod hidden_rows;
 pub mod history;
 mod index;
 #[doc(hidden)]

@@ -24,7 +24,8 @@
 //! # Reading order
 //!
 //! `code` (the compiled form), `compile`, `frame` (the inputs of an evaluation), `run` (evaluation), `call_log`, `series`, `hashed` (hashed
-//! IN lists), [`window`] (window functions over a sorted partition), [`routine`] (the PL/pgSQL interpreter).
+//! IN lists), [`window`] (window functions over a sorted partition), [`routine`] (the PL/pgSQL interpreter),
+//! `row_filter` (the conditions of a scan that validation tests).
 
 mod call_log;
 mod code;
@@ -32,6 +33,8 @@ mod compile;
 mod frame;
 mod hashed;
 pub mod routine;
+#[doc(hidden)]
+pub mod row_filter;
 mod run;
 mod series;
 #[cfg(test)]

@@ -8,7 +8,7 @@ use std::thread;
 use cairn_tests::{Client, ENGINES, Server};
 
 /// It reads all of `t`, and its answer does not change when a row is added.
-const HARMLESS: &str = "select count(*) from t where n = 0";
+const HARMLESS: &str = "select count(*) filter (where n = 0) from t";
 
 struct Fixture {
     server: Server,

@@ -33,6 +33,7 @@ impl Shard {
             has_late_commits: !late.is_empty(),
             own: Arc::new(own_writes(state, spaces, late)),
             reads: Arc::new(ReadLog::new(state.tracking, self.config.reads_bytes_max)),
+            columns: None,
             // The column cache knows nothing of the past.
             feed: feed.filter(|_| !txn.is_in_past()),
             feed_wanted,

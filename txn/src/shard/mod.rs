@@ -72,6 +72,7 @@ pub use read_view::{ReadView, SuspendedStatement};
 pub use readers::Readers;
 pub use replay::ReplayError;
 pub use rerun::Rerun;
+pub use validation::{SlicedValidation, ValidationStep};
 
 /// The settings of a shard.
 #[derive(Clone, Debug)]

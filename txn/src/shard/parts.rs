@@ -196,6 +196,11 @@ impl Parts {
                 return Ok(());
             }
         }
+        // A row can differ at `at` although it is the same now.
+        if state.snapshot.at < at && at < shard.last.at {
+            let verdict = shard.validation().upto(at).reads_hold(state);
+            verdict.map_err(|conflict| explain::refuse_reads(shard, state, conflict))?;
+        }
         if state.snapshot.at < shard.last.at {
             shard.validation().reads_hold(state).map_err(|conflict| explain::refuse_reads(shard, state, conflict))?;
         }

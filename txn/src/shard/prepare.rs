@@ -31,7 +31,7 @@ use cairn_engine_api::{KeyRange, Op};
 use super::commit::{Commit, encoded_len};
 use super::large::{Draft, Encoded, KEYS_MIN};
 use super::undecided::{Undecided, UndecidedSet, only_key};
-use super::{Parts, Shard, bulk_load, explain};
+use super::{Parts, Shard, SlicedValidation, bulk_load, explain};
 use crate::claims::{Body, Claim, RestoreError, TIMESTAMP_OFFSET, Watched};
 use crate::error::{Conflict, TxnError};
 use crate::event::Event;
@@ -191,6 +191,10 @@ impl Shard {
     /// Takes a transaction's writes, locks and reads for [`Self::prepare`]. After that it can only be prepared or
     /// aborted. `note` is opaque data that is stored with it.
     pub fn draft_prepare(&self, txn: &mut Txn, at: PreparedAt, note: Vec<u8>) -> PrepareDraft {
+        if SlicedValidation::is_needed(self, txn) {
+            // This adds the rows of excused index entries while they can still be protected. A conflict fails the prepare.
+            let _ = self.validation().reads_hold(txn.state());
+        }
         let state = txn.state_mut();
         let locks = self.locks.taken_since(&state.locks, 0).map(|(space, key, mode)| (space, mode, key.to_vec()));
         #[cfg(feature = "policies")]
@@ -236,7 +240,8 @@ impl Shard {
         if proposal.record.written().any(is_dropped) {
             return Err(self.stats.refuse(Conflict::ConcurrentUpdate));
         }
-        self.validation().validate(state).map_err(|conflict| explain::refuse_reads(self, state, conflict))?;
+        let verdict = self.validation().without_new_reads().validate(state);
+        verdict.map_err(|conflict| explain::refuse_reads(self, state, conflict))?;
         #[cfg(feature = "policies")]
         super::policy::deferred::acquire_all(self, state)?;
         // Decisions can arrive in any order, so neither transaction may write what the other has read.

@@ -196,6 +196,13 @@ impl Shard {
 }
 
 impl Txn {
+    /// Returns whether its reads enter a read set that has room for another filter.
+    #[doc(hidden)]
+    #[inline]
+    pub fn accepts_filters(&self) -> bool {
+        self.state().records_reads() && self.state().reads.borrow().accepts_filters()
+    }
+
     /// Records the read of a row that the caller has read ahead, through an unrecorded view of the same snapshot.
     #[doc(hidden)]
     #[inline]

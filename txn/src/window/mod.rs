@@ -20,11 +20,13 @@ mod tail;
 mod tests;
 
 use std::collections::VecDeque;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use cairn_base::{EngineCode, LogIndex, SpaceId, Timestamp};
 use cairn_engine_api::{Direction, KeyRange};
 use rustc_hash::FxHashMap;
+use smallvec::SmallVec;
 
 use self::overlay::Backlogs;
 use self::segment::{Segment, SegmentKey};
@@ -38,6 +40,28 @@ use crate::snapshots::ActiveSet;
 
 /// The number of segments that are merged into one.
 const MERGED_SEGMENTS: usize = 4;
+
+/// The number of written keys that one search of all runs and segments lists.
+const LISTED_KEYS: usize = 64;
+
+/// The least keys of several sorted sources, in order and each once.
+#[derive(Default)]
+struct LeastKeys<'a>(SmallVec<[&'a [u8]; LISTED_KEYS]>);
+
+impl<'a> LeastKeys<'a> {
+    fn merge(&mut self, sorted: impl Iterator<Item = &'a [u8]>) {
+        for key in sorted {
+            match self.0.binary_search(&key) {
+                Ok(_) => {}
+                Err(LISTED_KEYS) => return,
+                Err(at) => {
+                    self.0.truncate(LISTED_KEYS - 1);
+                    self.0.insert(at, key);
+                }
+            }
+        }
+    }
+}
 
 /// Recent commits by key. See the module's documentation.
 #[derive(Debug)]
@@ -130,8 +154,8 @@ impl Window {
         is_listed || self.large_after(since).any(|run| run.touches(space, read)) || self.is_replaced(space, since)
     }
 
-    /// Returns whether `accept` accepts every key in `range` that was written after `since`. A key may repeat. Returns
-    /// `false` if the window does not reach back to `since`, or if the space was created or dropped since.
+    /// Returns whether `accept` accepts every key in `range` that was written after `since`. It gets them in key order.
+    /// Returns `false` if the window does not reach back to `since`, or if the space was created or dropped since.
     pub(crate) fn all_written<'a>(
         &'a self,
         space: SpaceId,
@@ -139,13 +163,24 @@ impl Window {
         since: Timestamp,
         mut accept: impl FnMut(&'a [u8]) -> bool,
     ) -> bool {
-        let mut runs = self.tail.runs_in(space, range, since).chain(self.large_after(since));
-        self.reaches(since)
-            && !self.is_replaced(space, since)
-            && runs.all(|run| run.scan(space, range, Direction::Forward).all(|(key, _)| accept(key)))
-            && self.segments_after(since).all(|segment| {
-                segment.range(space, range).iter().all(|own| own.at <= since || accept(segment.key(own)))
-            })
+        if !self.reaches(since) || self.is_replaced(space, since) {
+            return false;
+        }
+        let mut start: Bound<&[u8]> = range.start;
+        loop {
+            let (rest, mut keys) = (KeyRange { start, end: range.end }, LeastKeys::default());
+            for run in self.tail.runs_in(space, rest, since).chain(self.large_after(since)) {
+                keys.merge(run.scan(space, rest, Direction::Forward).map(|(key, _)| key));
+            }
+            for segment in self.segments_after(since) {
+                keys.merge(segment.range(space, rest).iter().filter(|own| own.at > since).map(|own| segment.key(own)));
+            }
+            if !keys.0.iter().all(|key| accept(key)) {
+                return false;
+            }
+            let Some(last) = keys.0.get(LISTED_KEYS - 1) else { return true };
+            start = Bound::Excluded(*last);
+        }
     }
 
     /// Returns the number of keys in the window.

@@ -1,4 +1,4 @@
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use cairn_engine_api::Op;
@@ -129,12 +129,12 @@ fn check_reads(window: &Window, commits: &[Writes], applied: u64, (engine, from,
         assert_eq!(is_changed(Read::Point(&bounds.0)), later.contains_key(&from));
         let expected: Vec<u8> = later.into_keys().filter(|key| (from..upto).contains(key)).collect();
         assert_eq!(is_changed(Read::Range(range)), !expected.is_empty());
-        let mut listed: BTreeSet<u8> = BTreeSet::new();
+        let mut listed: Vec<u8> = Vec::new();
         assert!(window.all_written(space, range, Timestamp(at), |key| {
-            listed.insert(key[0]);
+            listed.push(key[0]);
             true
         }));
-        assert!(listed.into_iter().eq(expected));
+        assert_eq!(listed, expected);
     }
 }
 

@@ -39,6 +39,8 @@ impl Part {
 pub(crate) struct CacheScan {
     cache: Arc<ColumnCache>,
     table: Arc<Table>,
+    /// The scan's own view, which records its columns and its filter.
+    view: SnapshotView,
     state: Mutex<Reading>,
 }
 
@@ -79,7 +81,7 @@ impl CacheScan {
                 Reading::Cached(parts.into())
             }
         };
-        Some(Self { cache: cache.clone(), table: table.clone(), state: Mutex::new(state) })
+        Some(Self { cache: cache.clone(), table: table.clone(), view: view.clone(), state: Mutex::new(state) })
     }
 
     fn state(&self) -> MutexGuard<'_, Reading> {
@@ -148,7 +150,8 @@ impl CacheReader {
 
     /// Returns the next batch of rows.
     pub(crate) fn next(&mut self, run: &Run) -> Result<Option<Piece>, SqlError> {
-        let view = run.view()?;
+        let scan = self.scan.clone();
+        let view = &scan.view;
         if !self.written.is_empty() {
             return self.rewritten(view).map(|rows| Some(Piece::Stored(rows)));
         }
@@ -178,7 +181,7 @@ impl CacheReader {
 
     /// Returns the part, or its rebuilt replacements if much of it has changed.
     fn renewed(&self, part: Arc<Part>, run: &Run) -> Result<Vec<Arc<Part>>, SqlError> {
-        let (view, cache) = (run.view()?, &self.scan.cache);
+        let (view, cache) = (&self.scan.view, &self.scan.cache);
         let written = part.changed_until(view.at()).len();
         if !cache.limits.is_outdated(written, part.block.rows())
             || view.own_keys(self.scan.table.space, part.range()).next().is_some()
@@ -186,7 +189,7 @@ impl CacheReader {
             return Ok(vec![part]);
         }
         run.check_cancel()?;
-        renew(cache, run, &self.scan.table, &part)
+        renew(&self.scan, run, &part)
     }
 
     fn read(&mut self, part: Arc<Part>, view: &SnapshotView) -> Piece {
@@ -267,8 +270,8 @@ impl RowsRead {
 }
 
 /// Rebuilds a part from the current snapshot.
-fn renew(cache: &ColumnCache, run: &Run, table: &Table, old: &Arc<Part>) -> Result<Vec<Arc<Part>>, SqlError> {
-    let view = run.view()?;
+fn renew(scan: &CacheScan, run: &Run, old: &Arc<Part>) -> Result<Vec<Arc<Part>>, SqlError> {
+    let CacheScan { cache, table, view, .. } = scan;
     let mut parts: Vec<Arc<Part>> = Vec::new();
     let mut room = StoredRows::default();
     loop {

@@ -17,6 +17,7 @@ mod file;
 pub(crate) mod key;
 mod prefetch;
 mod probe;
+mod read_set;
 pub(crate) mod source;
 mod stored;
 mod system_rows;

@@ -14,8 +14,8 @@ use cairn_sql_catalog::schema::{Sequence, Table};
 use cairn_sql_parser::files::FileRelation;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
-use cairn_txn::Direction;
 use cairn_txn::bounds::OwnedRange;
+use cairn_txn::{Direction, SnapshotView};
 use datafusion::arrow::array::{Array, ArrayRef, NullArray};
 use datafusion::arrow::buffer::BooleanBuffer;
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
@@ -26,6 +26,7 @@ use super::dynamic_filter::DynamicFilter;
 use super::estimate;
 use super::file::FileScan;
 use super::key::{Access, row_key};
+use super::read_set;
 use super::stored::{Opened, StoredRows};
 use super::system_rows::Rows;
 use crate::aggregate::size_of_datum;
@@ -230,6 +231,8 @@ struct CacheCursor {
 
 /// The state of a table scan that all of its threads share.
 pub(super) struct Reading {
+    /// The query's view, which records the scan's columns and filter with its reads.
+    view: Option<SnapshotView>,
     /// Set for a full scan that uses the column cache.
     copy: Option<Arc<CacheScan>>,
     position: Mutex<Position>,
@@ -257,14 +260,23 @@ impl Position {
 impl Reading {
     pub(super) fn new(source: &Source, access: Option<&Access>, wanted: &ScanSpec, run: &Run) -> Arc<Self> {
         let reads_all = access.is_some_and(Access::is_whole_table) && wanted.limit.is_none();
-        let copy = match (source, &run.cache, &run.view) {
+        let view = match (source, access) {
+            (Source::Table(table), Some(access)) => read_set::view_for(table, access, wanted, run),
+            _ => None,
+        };
+        let copy = match (source, &run.cache, &view) {
             (Source::Table(table), Some(cache), Some(view)) if reads_all => CacheScan::new(cache, view, table),
             _ => None,
         };
         if let (Source::Table(table), Some(access)) = (source, access) {
             access.count(table, run, 1, 0);
         }
-        Arc::new(Self { copy: copy.map(Arc::new), position: Mutex::default(), is_expected: AtomicBool::new(false) })
+        Arc::new(Self {
+            view,
+            copy: copy.map(Arc::new),
+            position: Mutex::default(),
+            is_expected: AtomicBool::new(false),
+        })
     }
 
     /// Returns whether the scan reads enough cached parts for a prefetch thread.
@@ -498,9 +510,8 @@ impl Scan {
     }
 
     /// Reads the next stored rows.
-    fn gather(&mut self, table: &Table, rows: usize, stored: &mut StoredRows) -> Result<(), SqlError> {
-        let run = self.run.clone();
-        let view = run.view()?;
+    fn gather(&self, table: &Table, rows: usize, stored: &mut StoredRows) -> Result<(), SqlError> {
+        let view = self.reading.view.as_ref().map_or_else(|| self.run.view(), Ok)?;
         let access = self.access.clone().ok_or_else(|| SqlError::internal("table scan has no access path"))?;
         let mut fetched = Vec::new();
         let mut position = self.reading.position.lock().unwrap_or_else(PoisonError::into_inner);

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use cairn_sql_binder::{BindSettings, Binder};
+use cairn_sql_catalog::hidden_rows::{BarrierReads, FILTERS_SETTING, PARTICIPANT_FILTERS_SETTING};
 use cairn_sql_exec::auth::current_role::current_user;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::moved_rows::{BULK_LOAD, MOVED_ROWS, MovingRows};
@@ -39,6 +40,8 @@ pub(crate) struct StandardSettings {
     /// The hash of the forwarded settings, and the catalog version, which covers `search_path` and the privileges.
     stamps: [u64; 2],
     user: String,
+    /// Whether a policy or a security barrier may hide rows that a shard stores.
+    hides_remote_rows: bool,
     values: Rc<[Setting]>,
 }
 
@@ -54,11 +57,21 @@ pub(crate) fn sync_settings(backend: &mut Backend, participant: &mut Participant
         sent.standard = standard;
     }
     let custom = backend.settings.custom();
-    let variable = internal.iter().map(|(name, value)| (*name, value.as_str())).chain(custom.iter().copied());
+    // This comes last, because the client can set a custom parameter of the same name.
+    let filters = (!allows_filters(backend)).then_some((PARTICIPANT_FILTERS_SETTING, "off"));
+    let variable =
+        internal.iter().map(|(name, value)| (*name, value.as_str())).chain(custom.iter().copied()).chain(filters);
     if defer_changes(remote, &sent.variable, variable.clone()) {
         sent.variable = variable.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     }
     Ok(())
+}
+
+/// Returns whether shards may validate scans against their filters. A shard knows neither policies nor barriers, so it
+/// could test a client's condition on a hidden row, and reveal the result by a conflict.
+fn allows_filters(backend: &Backend) -> bool {
+    backend.remote_state.get().standard_settings.as_ref().is_some_and(|known| !known.hides_remote_rows)
+        && backend.settings.explicit_value(FILTERS_SETTING) != Some("off")
 }
 
 fn borrowed((name, value): &Setting) -> (&str, &str) {
@@ -121,7 +134,10 @@ fn standard_settings(backend: &mut Backend) -> Result<Rc<[Setting]>, SqlError> {
     values.push(("search_path".to_owned(), resolved_search_path(backend)?));
     // The coordinator has already rewritten string literals that were read with this setting off.
     values.push(("standard_conforming_strings".to_owned(), "on".to_owned()));
-    let known = StandardSettings { stamps, user: user.to_owned(), values: values.into() };
+    let catalog = backend.catalog();
+    let barriers = BarrierReads::of(&catalog);
+    let hides_remote_rows = catalog.tables().any(|own| own.is_distributed() && barriers.may_hide_rows(&catalog, own));
+    let known = StandardSettings { stamps, user: user.to_owned(), hides_remote_rows, values: values.into() };
     Ok(backend.remote_state.get_mut().standard_settings.insert(known).values.clone())
 }
 

@@ -30,7 +30,7 @@ use crate::transaction::deferred_triggers::{fire_before_commit, has_deferred_tri
 use crate::transaction::notify::{self, PendingNotifications};
 use crate::transaction::replay::holds;
 use crate::transaction::state::{ActiveTransaction, Characteristics, TransactionState, isolation_of};
-use crate::transaction::{conflicts, deferred, table_locks, timestamps, two_phase};
+use crate::transaction::{conflicts, deferred, sliced_validation, table_locks, timestamps, two_phase};
 
 impl Backend {
     /// Begins an implicit transaction with the session's modes, unless one is running.
@@ -376,6 +376,12 @@ pub async fn commit_local(backend: &mut Backend, client: &mut impl Client) -> Re
         let failure = redact(backend, None, failure);
         abort_transaction(backend, client);
         return Err(failure.into());
+    }
+    if sliced_validation::is_needed(backend)
+        && let Err(error) = sliced_validation::run(backend).await
+    {
+        abort_transaction(backend, client);
+        return Err(error);
     }
     // A full queue must fail the transaction while it can still abort.
     if !backend.transaction.pending_notifications.is_empty() {

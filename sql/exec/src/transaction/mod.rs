@@ -29,6 +29,7 @@ pub mod replay;
 pub mod savepoint;
 #[doc(hidden)]
 pub mod shard_access;
+mod sliced_validation;
 pub mod snapshot;
 pub mod state;
 #[doc(hidden)]

@@ -360,6 +360,9 @@ async fn prepare_with(
     let is_timed = matches!(part, Some((PartFormat::Timed, _)));
     let mut reserved = reserve_gid(backend, gid, set_names, is_timed)?;
     let note = backend.core.prepared.table()[&reserved.number].to_bytes().map_err(catalog_error)?;
+    if super::sliced_validation::is_needed(backend) {
+        super::sliced_validation::run(backend).await?;
+    }
     let Some(ActiveTransaction { mut txn, suspended_reads, durable_index: wait, catalog, sequences, .. }) =
         backend.state.take()
     else {

@@ -51,6 +51,8 @@ impl Builder<'_> {
         let has_calls = expr.any(|part| is_volatile_call(part) || is_host_call(part));
         self.effects += usize::from(has_calls);
         self.may_nest |= has_calls && expr.any(|part| part.needs_query() && !part.is_subquery());
+        self.sets_config |=
+            has_calls && expr.any(|part| matches!(part, Expr::Call { function, .. } if function.name == "set_config"));
         Ok(Expression { code, subplans, has_calls, has_requests: has_calls || expr.any(Expr::is_subquery) })
     }
 

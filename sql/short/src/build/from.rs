@@ -36,6 +36,7 @@ impl Builder<'_> {
     /// Builds the join of the items of `from` that a path has.
     pub(super) fn join(&mut self, from: &[FromItem], path: &JoinPath, may_stop: bool) -> Planned<Stream> {
         let (effects, mut joined, mut cost) = (self.effects, None, Cost::default());
+        self.filter_limits.has_volatile_condition |= !path.last.is_empty();
         if !path.gate.is_empty() || path.steps.is_empty() {
             joined = Some(self.gate(&path.gate)?);
         }
@@ -103,11 +104,15 @@ impl Builder<'_> {
         let stream = match &input.source {
             Source::Table(rel, shape, access, used) => {
                 let FromItem::Table { alias, .. } = item_of(from, *rel)? else { return Err(NotShort("no table")) };
-                self.table((*rel, alias, shape), (&access.method, used), may_stop)?
+                let [enforced, tested] = [&input.enforced, &input.filter].map(|own| exprs(own).collect::<Vec<_>>());
+                let terms = self.filter_terms(&shape.table, false);
+                let filter = self.scan_filter((*rel, shape, &access.method), terms, [&enforced, &tested]);
+                self.table((*rel, alias, shape), (&access.method, used, filter.as_ref()), may_stop)?
             }
             Source::Partitions(scan) => {
                 let FromItem::Table { alias, .. } = item_of(from, scan.rel)? else { return Err(NotShort("no table")) };
-                self.partitions(scan, alias, may_stop)?
+                let terms = self.filter_terms(&scan.table, !input.filter.is_empty());
+                self.partitions(scan, alias, terms, may_stop)?
             }
             Source::Query(rel, path) => {
                 let (stream, alias, columns) = match item_of(from, *rel)? {

@@ -10,6 +10,7 @@ mod grouping;
 mod inverted;
 mod partitions;
 mod query;
+mod scan_filter;
 mod select;
 mod system;
 mod table;
@@ -109,6 +110,8 @@ struct Builder<'p> {
     /// The tables whose rows the statement updates or deletes.
     changed_tables: Vec<Oid>,
     may_nest: bool,
+    sets_config: bool,
+    filter_limits: scan_filter::FilterLimits,
     /// Whether a fallback is being built. It has no fallbacks of its own.
     in_fallback: bool,
     names: Names,
@@ -135,10 +138,19 @@ pub(crate) fn statement(planner: &Planner<'_>, statement: &Statement, rows: Rows
     let root = root.measured(planner.is_measured);
     let is_index_only = builder.set_row_usage();
     let width = statement.returned_columns().map(<[_]>::len).or(matches!(statement, Statement::Query(_)).then_some(0));
-    let Builder { registers, subplans, ctes, may_nest, names, mut profile, .. } = builder;
+    let Builder { registers, subplans, ctes, may_nest, sets_config, names, mut profile, .. } = builder;
     profile.has_row_source &= !matches!(statement, Statement::Query(_)) && !ctes.iter().any(|cte| cte.writes);
     let output = root.registers.first().copied().zip(width);
-    let plan = OperatorPlan { root: root.node, output, registers, subplans, ctes, writes: profile.writes, may_nest };
+    let plan = OperatorPlan {
+        root: root.node,
+        output,
+        registers,
+        subplans,
+        ctes,
+        writes: profile.writes,
+        may_nest,
+        sets_config,
+    };
     let explain = (root.explain.with_index_only(&is_index_only), names);
     Ok(Built { kind: Kind::Operators(Box::new(plan)), explain, profile, row_query })
 }
@@ -192,6 +204,8 @@ impl<'p> Builder<'p> {
             effects: 0,
             changed_tables: Vec::new(),
             may_nest: false,
+            sets_config: false,
+            filter_limits: Default::default(),
             in_fallback: false,
             names: Names::default(),
             profile: Profile::default(),

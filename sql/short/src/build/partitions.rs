@@ -11,7 +11,8 @@ use cairn_sql_types::SqlError;
 use rustc_hash::FxHashMap;
 
 use super::grouping::sort_column;
-use super::table::{ScannedTable, covers, decoded_parts};
+use super::scan_filter::FilterTerms;
+use super::table::{ScannedTable, column_read_set, covers, decoded_parts};
 use super::{Builder, Stream};
 use crate::catalog_context;
 use crate::exec::Node;
@@ -23,6 +24,7 @@ use crate::explain::Explain;
 use crate::plan::access::Method;
 use crate::plan::partitions::{PartitionScan, SUBQUERY_VALUES, branch_path};
 use crate::plan::{NotShort, PlanOptions, Planned, Planner};
+use crate::shape::IndexRef;
 
 /// Everything that is needed to build the scan of any partition after the statement has been planned.
 pub(crate) struct BranchTemplate {
@@ -31,6 +33,7 @@ pub(crate) struct BranchTemplate {
     preferred: Vec<usize>,
     order: Vec<ExprSort>,
     may_stop: bool,
+    filter_terms: Option<FilterTerms>,
     /// The registers of the outer columns that the conditions read.
     relations: FxHashMap<RelId, RegisterId>,
     aliases: Vec<((RelId, usize), (RegisterId, usize))>,
@@ -56,19 +59,24 @@ impl BranchTemplate {
         builder.relations.insert(rel, self.register);
         builder.aliases.retain(|((own, _), _)| *own != rel);
 
-        let columns = usage.columns.clone().filter(|_| map.is_identity());
+        let read = usage.read.as_deref().map(|read| map.positions(read));
+        let columns = read.as_ref().and_then(|read| column_read_set(&shape, read.iter().copied()));
         let mut own = RowUsage { columns, skips_locked: usage.skips_locked, ..RowUsage::default() };
-        if let (Method::Index(scan), Some(read)) = (&path.method, usage.read.as_deref().map(|read| map.positions(read)))
-        {
+        if let (Method::Index(scan), Some(read)) = (&path.method, read) {
             own.is_index_only = covers(&shape, scan.index, &read);
             own.decoded_parts = decoded_parts(&shape, Some(scan.index), &read);
+            own.has_range_columns = scan.index == IndexRef::Primary;
             own.read = Some(read);
         }
-        let target = Arc::new(ScanTarget { shape, output: self.register, usage: OnceLock::from(own) });
-        let scan = builder.access(&target, "", &path.method, self.may_stop && path.is_sorted).map_err(refused)?;
-        let tested = (0..conditions.len()).filter(|at| self.conditions[*at].1 && !path.enforced.contains(at));
-        let mut tested: Vec<&Expr> = tested.map(|at| &conditions[at]).collect();
+        let written = (0..conditions.len()).filter(|at| self.conditions[*at].1);
+        let (enforced, tested): (Vec<usize>, Vec<usize>) = written.partition(|at| path.enforced.contains(at));
+        let [enforced, mut tested] =
+            [enforced, tested].map(|own| Vec::from_iter(own.iter().map(|at| &conditions[*at])));
         tested.sort_by_cached_key(|condition| condition.condition_cost());
+        let filter = builder.scan_filter((rel, &shape, &path.method), self.filter_terms.clone(), [&enforced, &tested]);
+        let target = Arc::new(ScanTarget { shape, output: self.register, usage: OnceLock::from(own) });
+        let (method, may_stop) = ((&path.method, filter.as_ref()), self.may_stop && path.is_sorted);
+        let scan = builder.access(&target, "", method, may_stop).map_err(refused)?;
         let mut stream = builder.filter(scan, "Filter", tested).map_err(refused)?;
         if !path.is_sorted {
             let keys = order.iter().enumerate().map(|(at, key)| sort_column(at, key)).collect();
@@ -80,7 +88,13 @@ impl BranchTemplate {
 
 impl Builder<'_> {
     /// Builds the scan of a partitioned table.
-    pub(super) fn partitions(&mut self, scan: &PartitionScan, alias: &Arc<str>, may_stop: bool) -> Planned<Stream> {
+    pub(super) fn partitions(
+        &mut self,
+        scan: &PartitionScan,
+        alias: &Arc<str>,
+        filter_terms: Option<FilterTerms>,
+        may_stop: bool,
+    ) -> Planned<Stream> {
         let PartitionScan { rel, table, pushed, conditions, order, sample: (sample, access, _), .. } = scan;
         let (rel, catalog) = (*rel, self.planner.catalog);
         let subqueries = (self.expressions(&scan.subqueries)?, self.new_register());
@@ -105,6 +119,7 @@ impl Builder<'_> {
             preferred: scan.preferred.clone(),
             order: order.clone(),
             may_stop,
+            filter_terms,
             relations,
             aliases,
             register,

@@ -76,7 +76,9 @@ impl Builder<'_> {
             }
             _ => {
                 let ctes = self.with(&query.with)?;
+                self.filter_limits.barriers += usize::from(query.is_security_barrier());
                 let stream = self.body_with_fallback(query, path)?;
+                self.filter_limits.barriers -= usize::from(query.is_security_barrier());
                 Stream { explain: ctes.into_iter().fold(stream.explain, Explain::over), ..stream }
             }
         };

@@ -11,11 +11,15 @@ use super::{Builder, Stream};
 use crate::exec::Node;
 use crate::exec::register::RegisterId;
 use crate::exec::scan::{RowUsage, Scan, ScanChoice, ScanPlan, ScanTarget, ScanUnion};
+use crate::exec::scan_filter::FilterPlan;
 use crate::explain::Explain;
 use crate::plan::Planned;
 use crate::plan::access::{Choice, IndexScan, Method};
 use crate::plan::conjunct::Conjuncts;
 use crate::shape::{IndexRef, KeyPart, TableShape, is_lossless};
+
+/// The filter that the scans of a table record.
+type Filter<'f> = Option<&'f Arc<FilterPlan>>;
 
 /// A table that the plan reads.
 pub(super) struct ScannedTable {
@@ -61,13 +65,13 @@ impl Builder<'_> {
     pub(super) fn table(
         &mut self,
         (rel, alias, shape): (RelId, &Arc<str>, &Arc<TableShape>),
-        (method, used): (&Method, &Conjuncts),
+        (method, used, filter): (&Method, &Conjuncts, Filter<'_>),
         may_stop: bool,
     ) -> Planned<Stream> {
         let output = self.table_register(shape);
         let target = Arc::new(ScanTarget { shape: shape.clone(), output, usage: OnceLock::new() });
         self.relations.insert(rel, output);
-        let stream = self.access(&target, alias, method, may_stop)?;
+        let stream = self.access(&target, alias, (method, filter), may_stop)?;
         let index = if let Method::Index(scan) = method { Some(scan.index) } else { None };
         self.names.add_table(rel, alias, &shape.table);
         self.tables.push(ScannedTable { target, index, lock: None });
@@ -79,7 +83,7 @@ impl Builder<'_> {
         &mut self,
         target: &Arc<ScanTarget>,
         alias: &str,
-        method: &Method,
+        (method, filter): (&Method, Filter<'_>),
         may_stop: bool,
     ) -> Planned<Stream> {
         let (shape, output) = (&*target.shape, target.output);
@@ -89,20 +93,22 @@ impl Builder<'_> {
                     self.profile.walked.push(shape.table.space);
                 }
                 let explain = Explain::scan(shape, alias, scan).of_register(output);
-                (self.scan(target, scan, may_stop)?, explain)
+                (self.scan(target, scan, filter, may_stop)?, explain)
             }
             Method::Union(scans) => {
-                let nodes = scans.iter().map(|scan| self.scan(target, scan, may_stop)).collect::<Planned<_>>()?;
+                let nodes =
+                    scans.iter().map(|scan| self.scan(target, scan, filter, may_stop)).collect::<Planned<_>>()?;
                 let indexes = scans.iter().map(|scan| shape.name(scan.index));
                 (ScanUnion::plan(nodes, output), Explain::multi_scan("Index Union Scan", indexes, shape, alias))
             }
             Method::Inverted(search, operands) => {
-                let fallback = self.scan(target, &IndexScan::whole(), may_stop)?;
+                // The recheck precedes the filter, and reads columns that the target's usage lacks.
+                let fallback = self.scan(target, &IndexScan::whole(), None, may_stop)?;
                 let node = self.inverted_scan(target, (search, operands), fallback, may_stop)?;
                 let indexes = search.indexes().iter().map(|index| &*index.name);
                 (node, Explain::multi_scan(search.label(), indexes, shape, alias))
             }
-            Method::Choice(choice) => self.choice(target, alias, choice, may_stop)?,
+            Method::Choice(choice) => self.choice(target, alias, choice, filter, may_stop)?,
         };
         Ok(Stream { node, explain, registers: vec![output] })
     }
@@ -112,12 +118,14 @@ impl Builder<'_> {
         target: &Arc<ScanTarget>,
         alias: &str,
         Choice { scans, otherwise, order }: &Choice,
+        filter: Filter<'_>,
         may_stop: bool,
     ) -> Planned<(Node, Explain)> {
         let conditions = self.expressions(scans.iter().map(|(unless, _)| unless))?;
         let (mut nodes, mut explain) = (Vec::new(), Explain::new("Choice"));
         for (unless, scan) in scans {
-            let mut stream = self.access(target, alias, &Method::Index(scan.clone()), may_stop && order.is_empty())?;
+            let mut stream =
+                self.access(target, alias, (&Method::Index(scan.clone()), filter), may_stop && order.is_empty())?;
             if !order.is_empty() {
                 let keys = order.iter().enumerate().map(|(at, key)| sort_column(at, key)).collect();
                 stream = self.project(stream, order.iter().map(|key| &key.expr))?.sort(keys, 0);
@@ -125,7 +133,7 @@ impl Builder<'_> {
             nodes.push(stream.node);
             explain = explain.over(stream.explain.with("Unless", [unless]));
         }
-        let otherwise = self.access(target, alias, otherwise, may_stop)?;
+        let otherwise = self.access(target, alias, (otherwise, filter), may_stop)?;
         nodes.push(otherwise.node);
         Ok((ScanChoice::plan(conditions, nodes), explain.over(otherwise.explain)))
     }
@@ -136,11 +144,25 @@ impl Builder<'_> {
         self.registers.len() - 1
     }
 
-    fn scan(&mut self, target: &Arc<ScanTarget>, scan: &IndexScan, may_stop: bool) -> Planned<Node> {
+    fn scan(
+        &mut self,
+        target: &Arc<ScanTarget>,
+        scan: &IndexScan,
+        filter: Filter<'_>,
+        may_stop: bool,
+    ) -> Planned<Node> {
         let IndexScan { index, condition, operands, backward } = scan;
         self.profile.scans_ranges |= !condition.is_point;
         let (target, condition, operands) = (target.clone(), condition.clone(), self.expressions(operands)?);
-        Ok(Scan::plan(ScanPlan { target, index: *index, condition, operands, backward: *backward, may_stop }))
+        Ok(Scan::plan(ScanPlan {
+            target,
+            index: *index,
+            condition,
+            operands,
+            backward: *backward,
+            may_stop,
+            filter: filter.cloned(),
+        }))
     }
 
     /// Tells each scan how the finished plan uses its rows. Returns the registers of the index-only scans.

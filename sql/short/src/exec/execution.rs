@@ -43,6 +43,8 @@ pub(crate) struct OperatorPlan {
     pub(crate) writes: bool,
     /// Whether it has routine calls or triggers, which run nested statements.
     pub(crate) may_nest: bool,
+    /// Whether it calls `set_config`.
+    pub(crate) sets_config: bool,
 }
 
 /// A statement that has started and not finished. It borrows nothing, so the session can store it while it waits or

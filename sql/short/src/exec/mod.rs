@@ -25,6 +25,7 @@ pub(crate) mod partitions;
 pub(crate) mod read_ahead;
 pub(crate) mod register;
 pub(crate) mod scan;
+pub(crate) mod scan_filter;
 pub(crate) mod sets;
 mod single_row;
 pub(crate) mod sort;

@@ -16,6 +16,7 @@ use super::evaluator::{Evaluator, Expressions};
 use super::lock::lock_for_read;
 use super::read_ahead::{AdjacentRows, unrecorded};
 use super::register::RegisterId;
+use super::scan_filter::{FilterPlan, RecordedFilter};
 use super::spans::{KeyCondition, SkipScan, Span, encode_single};
 use super::{Context, Memory, Node, Operator};
 use crate::api::{ExecContext, Stop};
@@ -100,6 +101,8 @@ pub(crate) struct ScanPlan {
     pub(crate) backward: bool,
     /// Whether the consumer may stop before the end.
     pub(crate) may_stop: bool,
+    /// The conditions above the scan that validation can test.
+    pub(crate) filter: Option<Arc<FilterPlan>>,
 }
 
 /// Reads the rows that satisfy an index condition, in index order.
@@ -118,6 +121,8 @@ pub(crate) struct Scan {
     is_point: bool,
     batch: Batch,
     adjacent: AdjacentRows,
+    /// The filter that enters the read set. It outlasts a rewind, so that a run with the same values can share it.
+    filter: Option<RecordedFilter>,
     /// The number of entries that it has read since it started, and that the consumer reads at most.
     entries: usize,
     bound: Option<usize>,
@@ -166,6 +171,12 @@ impl Batch {
         self.ends.push((self.bytes.len() - value.len(), self.bytes.len()));
     }
 
+    /// Removes the entries that have not been returned, so that the next batch reads them again.
+    fn discard_rest(&mut self) {
+        self.ends.truncate(self.next);
+        self.is_last = false;
+    }
+
     fn clear(&mut self) {
         self.bytes.clear();
         self.ends.clear();
@@ -187,6 +198,7 @@ impl Scan {
             is_point: plan.condition.is_point,
             batch: Batch::default(),
             adjacent: AdjacentRows::default(),
+            filter: None,
             entries: 0,
             bound: None,
             key: Vec::new(),
@@ -210,9 +222,31 @@ impl Scan {
                 plan.condition.skips_first.then(|| Box::new(SkipScan::new(std::mem::take(&mut self.spans))));
         }
         plan.counters(cx.exec).0.add(RelationCounter::Scans, 1);
+        if plan.filter.is_some() {
+            RecordedFilter::update(&mut self.filter, &self.plan, cx);
+        }
         self.is_within_span = false;
         self.is_started = true;
         Ok(())
+    }
+
+    /// Discards the entries that were read ahead, if their recorded filter no longer justifies using them.
+    #[inline]
+    fn check_filter(&mut self, cx: &Context<'_, '_>) {
+        let reads_settings = self.plan.filter.as_ref().is_some_and(|own| own.filter.reads_settings);
+        let may_change_settings = || cx.plan.may_nest || cx.plan.sets_config || cx.exec.scratch.cursor.is_some();
+        let has_new_filter =
+            reads_settings && may_change_settings() && RecordedFilter::update(&mut self.filter, &self.plan, cx);
+        // The snapshot may have advanced past an excused deletion, which leaves an entry without its row.
+        if has_new_filter || self.plan.index != IndexRef::Primary && self.batch.snapshot != cx.exec.txn.snapshot() {
+            self.batch.discard_rest();
+        }
+    }
+
+    /// Returns what a looked-up row adds to the read set.
+    #[inline]
+    fn row_columns<'s>(filter: Option<&'s RecordedFilter>, usage: &'s RowUsage) -> Option<&'s Arc<dyn ColumnReadSet>> {
+        filter.map(|filter| &filter.columns).or(usage.columns.as_ref())
     }
 
     /// Looks up the remaining unique keys until one exists.
@@ -256,7 +290,8 @@ impl Scan {
             }
             return Ok(found);
         }
-        let found = look_up((shard, txn), &target.shape, which, usage.columns.as_ref(), &mut self.key, &mut self.row)?;
+        let columns = Self::row_columns(self.filter.as_ref(), usage);
+        let found = look_up((shard, txn), &target.shape, which, columns, &mut self.key, &mut self.row)?;
         if found {
             cx.register(target.output).set_stored(&self.key, &self.row);
         }
@@ -306,7 +341,7 @@ impl Scan {
         let (plan, Some(skip_scan)) = (&*self.plan, &mut self.skip_scan) else { return Ok(false) };
         let Some(rest) = &skip_scan.rest else { return Ok(false) };
         cx.work.count(SEEK_UNITS)?;
-        let key = plan.open(rest, cx.exec)?.next()?.map(|entry| entry.key.to_vec());
+        let key = plan.open(rest, self.filter.as_ref(), cx.exec)?.next()?.map(|entry| entry.key.to_vec());
         match &key {
             Some(key) => self.spans = skip_scan.visit(&plan.target.shape.parts(plan.index)[0], key, plan.backward)?,
             None => skip_scan.rest = None,
@@ -345,7 +380,8 @@ impl Scan {
                     let entries = if batch.next == 0 { batch.ends.len() } else { 0 };
                     self.adjacent.read(shape.table.space, (0..entries).map(primary_at), cx.exec);
                 }
-                let (primary, columns) = (index.primary_of(key, value)?, usage.columns.as_ref());
+                let (primary, columns) =
+                    (index.primary_of(key, value)?, Self::row_columns(self.filter.as_ref(), usage));
                 if let Some(row) = self.adjacent.row(batch.next, cx.exec.txn) {
                     cx.exec.txn.record_read(shape.table.space, primary, columns);
                     cx.register(*output).set_stored(primary, row);
@@ -399,7 +435,7 @@ impl Scan {
         let wanted = if reads_singly { 1 } else { self.batch_entries(exec.txn) };
         let (Some(span), batch) = (self.spans.last(), &mut self.batch) else { return Ok(()) };
         batch.snapshot = exec.txn.snapshot();
-        let mut cursor = self.plan.open(span, exec)?;
+        let mut cursor = self.plan.open(span, self.filter.as_ref(), exec)?;
         while batch.ends.len() < wanted && batch.bytes.len() < BATCH_BYTES_MAX && !batch.is_last {
             match cursor.next() {
                 Ok(Some(entry)) => batch.push(entry.key, entry.value, wanted),
@@ -438,7 +474,7 @@ impl Scan {
         unrecorded(exec, |exec| {
             let mut spans = self.spans.iter().rev().take(PREFETCH_SPANS_MAX);
             while keys.len() < most
-                && let Some(Ok(mut cursor)) = spans.next().map(|span| self.plan.open(span, exec))
+                && let Some(Ok(mut cursor)) = spans.next().map(|span| self.plan.open(span, None, exec))
             {
                 while keys.len() < most
                     && let Ok(Some(entry)) = cursor.next()
@@ -474,11 +510,17 @@ impl ScanPlan {
         if self.backward { Direction::Backward } else { Direction::Forward }
     }
 
-    fn open<'c>(&'c self, span: &'c Span, exec: &'c ExecContext<'_>) -> Result<cairn_txn::TxnCursor<'c>, Stop> {
+    fn open<'c>(
+        &'c self,
+        span: &'c Span,
+        filter: Option<&'c RecordedFilter>,
+        exec: &'c ExecContext<'_>,
+    ) -> Result<cairn_txn::TxnCursor<'c>, Stop> {
         let mut cursor =
             exec.shard.scan(exec.txn, self.target.shape.space(self.index), span.range(), self.direction())?;
         let usage = self.target.usage();
-        cursor.set_columns(usage.columns.as_ref().filter(|_| usage.has_range_columns));
+        let columns = usage.columns.as_ref().filter(|_| usage.has_range_columns);
+        cursor.set_columns(filter.map(|filter| &filter.columns).or(columns));
         Ok(cursor)
     }
 }
@@ -487,14 +529,15 @@ impl Operator for Scan {
     fn next(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
         if !self.is_started {
             self.start(cx)?;
+        } else if self.filter.is_some() {
+            self.check_filter(cx);
         }
         if !self.plan.target.usage().skips_locked {
             return self.next_row(cx);
         }
         // Entries that are not in the read set may be outdated once the snapshot has advanced.
         if self.batch.snapshot != cx.exec.txn.snapshot() {
-            self.batch.ends.truncate(self.batch.next);
-            self.batch.is_last = false;
+            self.batch.discard_rest();
         }
         cx.exec.txn.set_view(Some(cx.state.view.unrecorded()));
         let found = self.next_row(cx);

@@ -26,6 +26,8 @@ pub(crate) struct Input {
     pub(crate) source: Source,
     /// The conjuncts that remain to be tested, the cheapest first.
     pub(crate) filter: Conjuncts,
+    /// For a table, the written conjuncts that its scan enforces.
+    pub(crate) enforced: Conjuncts,
     pub(crate) cost: Cost,
     /// The time that the analytics executor needs in addition to a scan, because it cannot use this index.
     pub(crate) analytics_surcharge: f64,
@@ -95,7 +97,7 @@ impl Input {
 
     fn new(source: Source, conjuncts: &[Rc<Conjunct>], cost: Cost, sorted: usize) -> Rc<Self> {
         let (filter, cost) = (in_test_order(conjuncts), filtered(cost, conjuncts, cost.rows));
-        Rc::new(Self { source, filter, cost, analytics_surcharge: 0.0, sorted })
+        Rc::new(Self { source, filter, enforced: Vec::new(), cost, analytics_surcharge: 0.0, sorted })
     }
 }
 
@@ -305,7 +307,15 @@ fn table_input(
         _ => 0.0,
     };
     let sorted = access.sorted;
-    Input { source: Source::Table(rel, shape.clone(), access, used), filter, cost, analytics_surcharge, sorted }
+    let enforced = access.enforced.iter().map(|at| &conjuncts[*at]).filter(|own| !own.is_implied).cloned().collect();
+    Input {
+        source: Source::Table(rel, shape.clone(), access, used),
+        filter,
+        enforced,
+        cost,
+        analytics_surcharge,
+        sorted,
+    }
 }
 
 /// Estimates the rows that a call in FROM or in a select list returns.

@@ -176,6 +176,7 @@ impl Planner<'_> {
             Some(Rc::new(Input {
                 source: Source::Partitions(Box::new(scan)),
                 filter: in_test_order(&rest),
+                enforced: Vec::new(),
                 cost,
                 analytics_surcharge: analytics_surcharge * visited,
                 sorted,

@@ -188,6 +188,9 @@ pub fn prepare_commit<'a>(backend: &'a mut Backend, mut client: ClientRef<'a>) -
         let prepared = async {
             // Other sessions commit during the wait, so validation follows it.
             holds::wait(backend).await?;
+            if super::sliced_validation::is_needed(backend) {
+                super::sliced_validation::run(backend).await?;
+            }
             while replays.left() > 0 && fails_validation(backend) {
                 replays.run(backend, &mut client).await?;
             }
