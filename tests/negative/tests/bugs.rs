@@ -19,7 +19,8 @@ struct Caught {
 }
 
 /// Bugs that need a hundred seeds or more. Only `make negative` tries them.
-const RARE: [Fault; 7] = [
+const RARE: [Fault; 8] = [
+    Fault::ForgetExcusedRow,
     Fault::AnswerUnstableReads,
     Fault::ReadTheEndOnce,
     Fault::NoRewrite,

@@ -32,6 +32,7 @@ pub mod chance;
 pub mod check;
 pub mod cluster;
 pub mod engine;
+pub mod filtered_reads;
 pub mod oracle;
 pub mod policy;
 pub mod run;

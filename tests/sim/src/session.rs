@@ -198,7 +198,7 @@ impl<'w> Tx<'w> {
         self.txn.as_ref().expect("the transaction is open")
     }
 
-    fn with<T>(&mut self, work: impl FnOnce(&mut cairn_txn::Shard, &mut Txn) -> T) -> T {
+    pub(crate) fn with<T>(&mut self, work: impl FnOnce(&mut cairn_txn::Shard, &mut Txn) -> T) -> T {
         let txn = self.txn.as_mut().expect("the transaction is open");
         let result = self.world.with_shard(|shard| work(shard, txn));
         self.note_snapshot();
@@ -212,7 +212,7 @@ impl<'w> Tx<'w> {
         }
     }
 
-    fn stop(&self, error: TxnError) -> Stop {
+    pub(crate) fn stop(&self, error: TxnError) -> Stop {
         stop(self.world, error)
     }
 
@@ -362,7 +362,7 @@ impl<'w> Tx<'w> {
         }
     }
 
-    async fn read_view(
+    pub(crate) async fn read_view(
         &self,
         view: &SnapshotView,
         space: SpaceId,

@@ -77,9 +77,9 @@ pub struct Faults {
 impl Swarm {
     /// Draws the configuration of a run.
     pub fn draw(rng: &mut SimRng) -> Self {
-        let workloads: Vec<(Workload, u64)> =
-            Workload::ALL.iter().map(|workload| (*workload, rng.choose(&[0, 1, 2, 5]))).collect();
-        Self {
+        let others = Workload::ALL.into_iter().filter(|workload| *workload != Workload::Filtered);
+        let workloads: Vec<(Workload, u64)> = others.map(|workload| (workload, rng.choose(&[0, 1, 2, 5]))).collect();
+        let mut swarm = Self {
             clients: rng.between(1, 8) as usize,
             workloads,
             pause_nanos_max: rng.choose(&[0, 20_000, 500_000]),
@@ -93,7 +93,10 @@ impl Swarm {
                 decay: rng.percent(20),
             },
             node: draw_node(rng),
-        }
+        };
+        // Its bugs need several commits of the workload during one transaction, so it is either absent or frequent.
+        swarm.workloads.push((Workload::Filtered, rng.choose(&[0, 0, 0, 5, 50])));
+        swarm
     }
 
     /// Returns whether acknowledged commits survive a power failure, and not only a process crash.

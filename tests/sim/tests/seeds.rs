@@ -29,7 +29,8 @@ fn single_node_seeds_pass() {
 #[test]
 fn a_checkpoint_found_at_startup_survives_a_power_loss() {
     for seed in [8_200_873, 8_201_346] {
-        run(&Plan::of(seed)).unwrap_or_else(|failure| panic!("{failure}"));
+        let plan = Plan { trim: "-filtered".parse().expect("a known workload"), ..Plan::of(seed) };
+        run(&plan).unwrap_or_else(|failure| panic!("{failure}"));
     }
 }
 

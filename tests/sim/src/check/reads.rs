@@ -11,6 +11,7 @@
 use cairn_base::{LogIndex, SpaceId, Timestamp};
 use cairn_txn::{Access, Direction};
 
+use crate::filtered_reads::Selection;
 use crate::oracle::{Range, Rows};
 use crate::session::Mode;
 use crate::world::World;
@@ -29,6 +30,15 @@ pub enum Seen {
         /// The part of the range that the scan covered.
         range: Range,
         /// The returned rows.
+        rows: Rows,
+        /// Keys that the transaction had written.
+        own: Vec<Vec<u8>>,
+    },
+    /// The result of a scan with a filter, without keys that the transaction had written.
+    Selected {
+        /// The filter.
+        selection: Selection,
+        /// The keys of the selected rows, and the values that were used.
         rows: Rows,
         /// Keys that the transaction had written.
         own: Vec<Vec<u8>>,
@@ -138,6 +148,16 @@ pub fn validate_reads(world: &World, number: u64, tracked: bool, seen: &[Seen]) 
                     let (was, is) = (show_row(row.as_deref()), show_row(current));
                     let text = format!("t{number} commits though {space:?} {} went from {was} to {is}", show(key));
                     world.violate("validation", text);
+                }
+            }
+            Seen::Selected { selection, rows, own } => {
+                let all = oracle.rows(selection.table, Range::ALL.as_range(), now).unwrap_or_default();
+                let mut current = selection.apply(all);
+                current.retain(|(key, _)| !own.contains(key));
+                if current != *rows {
+                    let difference = first_difference(rows, &current);
+                    world
+                        .violate("validation", format!("t{number} commits though {selection:?} changed: {difference}"));
                 }
             }
             Seen::Rows { space, range, rows, own } => {

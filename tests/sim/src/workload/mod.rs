@@ -5,6 +5,7 @@ mod append;
 mod bank;
 mod counter;
 mod ddl;
+mod filtered;
 mod mixed;
 mod phantom;
 mod snapshot;
@@ -39,12 +40,23 @@ pub enum Workload {
     Mixed,
     /// Long snapshots, on the core and on another thread.
     Snapshot,
+    /// Scans with a filter, beside writers that move rows into and out of it.
+    Filtered,
 }
 
 impl Workload {
     /// All workloads.
-    pub const ALL: [Self; 8] =
-        [Self::Bank, Self::Append, Self::Counter, Self::Unique, Self::Phantom, Self::Ddl, Self::Mixed, Self::Snapshot];
+    pub const ALL: [Self; 9] = [
+        Self::Bank,
+        Self::Append,
+        Self::Counter,
+        Self::Unique,
+        Self::Phantom,
+        Self::Ddl,
+        Self::Mixed,
+        Self::Snapshot,
+        Self::Filtered,
+    ];
 
     /// Runs one transaction.
     pub async fn run(self, client: &mut Client) -> Result<(), Stop> {
@@ -56,6 +68,7 @@ impl Workload {
             Self::Phantom => phantom::run(client).await,
             Self::Ddl => ddl::run(client).await,
             Self::Mixed => mixed::run(client).await,
+            Self::Filtered => filtered::run(client).await,
             Self::Snapshot => snapshot::run(client).await,
         }
     }
