@@ -65,6 +65,7 @@ mod fast_paths;
 mod faults;
 mod feature_matrix;
 mod feature_matrix_services;
+mod filtered_validation;
 mod fixture;
 mod fixture_hosted;
 mod fixture_objects;

@@ -48,6 +48,57 @@ const STATEMENTS: [&str; 20] = [
     "do $$ begin raise notice '%', (select score from author where id = $a); end $$",
 ];
 
+/// Tables without an index on the filtered columns, with one, and with partitions. `$where` places them.
+const FILTERED_SCHEMA: &str = "
+    create table task (id int primary key, owner int, state int, n int) $where;
+    create table note (id int primary key, owner int, state int, n int) using vinyl $where;
+    create index on note (owner);
+    create table part (id int primary key, owner int, state int, n int) partition by hash (id) $where;
+    create table part0 partition of part for values with (modulus 2, remainder 0);
+    create table part1 partition of part for values with (modulus 2, remainder 1);
+    create index on part0 (owner) include (state);
+    create table event (id int primary key, what text) $where";
+
+const FILTERED_RESET: &str = "
+    delete from task; delete from note; delete from part; delete from event;
+    insert into task select g, g % 4, g % 3, 0 from generate_series(0, 15) g;
+    insert into note select * from task; insert into part select * from task";
+
+const FILTERED_ROWS: &str = "
+    select * from task order by id; select * from note order by id; select * from part order by id;
+    select * from event order by id";
+
+/// `$t` is one of those tables. The writes move rows into and out of the filters and the index ranges.
+const FILTERED_STATEMENTS: [&str; 14] = [
+    "select id, n from $t where owner = $a % 4 and state = $b % 3 order by id",
+    "select id from $t where owner = $a % 4 and state <> $b % 3 order by id",
+    "select id, owner from $t where state = $b % 3 and id + n > 8 + $a order by id",
+    "select id from $t where owner in ($a, $b) and state = 1 order by id limit 2",
+    "select b.id from task a join $t b on b.owner = a.owner and b.state = a.state where a.id = $a order by 1",
+    "insert into event select $k, count(*) from $t where owner = $a % 4 and state = $b % 3",
+    "update $t set n = n + 1 where owner = $a % 4 and state = $b % 3",
+    "delete from $t where owner = $a % 4 and state = $b % 3 and id > 7",
+    "update $t set state = $b % 3 where id = $a + $b",
+    "update $t set owner = $b % 4 where id = $a + $b",
+    "update $t set n = $b where id = $a + $b",
+    "delete from $t where id = $a + $b",
+    "insert into $t values (100 + $k, $a % 4, $b % 3, 0)",
+    "insert into $t values (100 + $k, $a % 4, 3, 0)",
+];
+
+/// The tables and the statements of a run.
+struct Workload {
+    schema: &'static str,
+    reset: &'static str,
+    rows: &'static str,
+    statements: &'static [&'static str],
+}
+
+const MIXED: Workload = Workload { schema: SCHEMA, reset: RESET, rows: ROWS, statements: &STATEMENTS };
+
+const FILTERED: Workload =
+    Workload { schema: FILTERED_SCHEMA, reset: FILTERED_RESET, rows: FILTERED_ROWS, statements: &FILTERED_STATEMENTS };
+
 /// The messages of an answer.
 type Answer = Vec<(u8, Vec<u8>)>;
 
@@ -60,12 +111,12 @@ struct Transaction {
 
 impl Transaction {
     /// It always writes, so its place in the serial order is its commit. ROLLBACK TO recovers from every error.
-    fn random(random: &mut StdRng, number: usize) -> Self {
+    fn random(random: &mut StdRng, statements: &[&str], (number, table): (usize, &str)) -> Self {
         let mut steps = vec!["begin".to_owned()];
         for key in (1..=random.random_range(1..5)).map(|nth| number * 10 + nth) {
-            let text = STATEMENTS[random.random_range(0..STATEMENTS.len())].replace("$k", &key.to_string());
+            let text = statements[random.random_range(0..statements.len())].replace("$k", &key.to_string());
             let [a, b] = [(); 2].map(|()| random.random_range(0..8).to_string());
-            let text = text.replace("$a", &a).replace("$b", &b);
+            let text = text.replace("$a", &a).replace("$b", &b).replace("$t", table);
             match text.starts_with("insert into post") || random.random_bool(0.1) {
                 true => steps.extend(["savepoint s".to_owned(), text, String::new()]),
                 false => steps.push(text),
@@ -120,24 +171,29 @@ struct Servers {
     _servers: [Server; 2],
     clients: [Client; 3],
     model: Client,
+    workload: &'static Workload,
 }
 
 impl Servers {
-    fn start() -> Self {
-        let servers = [Server::start(&[]), Server::start(&[])];
+    fn start(workload: &'static Workload, is_sharded: bool) -> Self {
+        let (parameters, place) = match is_sharded {
+            true => (&["instance.cores=2", "instance.shard_per_core=on"][..], "distributed by (id) in tier cores"),
+            false => (&[][..], ""),
+        };
+        let servers = [Server::start(parameters), Server::start(parameters)];
         let (mut clients, mut model) = ([(); 3].map(|()| servers[0].connect()), servers[1].connect());
         for client in [&mut clients[0], &mut model] {
-            client.ok(SCHEMA);
+            workload.schema.split(';').for_each(|text| drop(client.ok(&text.replace("$where", place))));
         }
         for client in clients.iter_mut().chain([&mut model]) {
             client.ok("set app.tenant = 'none'; set synchronous_commit = off");
         }
-        Self { _servers: servers, clients, model }
+        Self { _servers: servers, clients, model, workload }
     }
 
     fn reset(&mut self) {
-        self.clients[0].ok(RESET);
-        self.model.ok(RESET);
+        self.clients[0].ok(self.workload.reset);
+        self.model.ok(self.workload.reset);
     }
 
     fn commit_in_model(&mut self, transaction: &Transaction, round: u64) {
@@ -145,23 +201,25 @@ impl Servers {
     }
 
     fn assert_same_rows(&mut self, round: u64) {
-        assert_eq!(self.clients[0].run(ROWS), self.model.run(ROWS), "round {round}");
+        assert_eq!(self.clients[0].run(self.workload.rows), self.model.run(self.workload.rows), "round {round}");
     }
 }
 
-#[test]
-fn interleaved_transactions_fail_only_for_a_changed_answer() {
-    let (mut random, mut servers) = (StdRng::seed_from_u64(seed()), Servers::start());
-    // One thread drives all sessions, so a transaction gives up where it would wait.
-    let replays = if number("CAIRN_REPLAY", 1) == 0 { "off" } else { "on" };
+/// Runs random interleavings under these settings, and returns the transactions that have failed needlessly.
+fn interleave(servers: &mut Servers, (seed, rounds): (u64, u64), settings: &[&str]) -> Vec<Vec<String>> {
+    let mut random = StdRng::seed_from_u64(seed);
     for client in &mut servers.clients {
-        client.ok(&format!("set lock_timeout = '1ms'; set cairn.replay_transactions = {replays}"));
+        // One thread drives all sessions, so a transaction gives up where it would wait.
+        client.ok("set lock_timeout = '1ms'");
+        settings.iter().for_each(|setting| drop(client.ok(&format!("set cairn.{setting}"))));
     }
     let (mut commits, mut real, mut needless) = (0, 0, Vec::new());
-    for round in 0..number("CAIRN_ROUNDS", 300) {
+    for round in 0..number("CAIRN_ROUNDS", rounds) {
         servers.reset();
-        let count = random.random_range(2..=3);
-        let mut open: Vec<_> = (0..count).map(|at| (at, Transaction::random(&mut random, at))).collect();
+        let (count, table) = (random.random_range(2..=3), ["task", "note", "part"][round as usize % 3]);
+        let statements = servers.workload.statements;
+        let mut open: Vec<_> =
+            (0..count).map(|at| (at, Transaction::random(&mut random, statements, (at, table)))).collect();
         while !open.is_empty() {
             let (at, mut transaction) = open.swap_remove(random.random_range(0..open.len()));
             match transaction.advance(&mut servers.clients[at]).as_ref().map_err(String::as_str) {
@@ -185,17 +243,37 @@ fn interleaved_transactions_fail_only_for_a_changed_answer() {
         }
         servers.assert_same_rows(round);
     }
-    println!("{commits} commits, {real} failures for a changed answer, {} needless failures", needless.len());
+    println!("{settings:?}: {commits} commits, {real} failures for a changed answer, {} needless", needless.len());
     assert!(real > 0 && commits > real, "the transactions must both conflict and commit");
-    assert_eq!(needless.first(), None);
+    needless
+}
+
+#[test]
+fn interleaved_transactions_fail_only_for_a_changed_answer() {
+    let replays = if number("CAIRN_REPLAY", 1) == 0 { "replay_transactions = off" } else { "replay_transactions = on" };
+    assert_eq!(interleave(&mut Servers::start(&MIXED, false), (seed(), 300), &[replays]).first(), None);
+}
+
+#[test]
+fn filters_alone_keep_commit_order_and_avoid_most_needless_failures() {
+    let (mut servers, run) = (Servers::start(&FILTERED, false), (seed(), 250));
+    let ranges = interleave(&mut servers, run, &["replay_transactions = off", "validate_filters = off"]).len();
+    let filters = interleave(&mut servers, run, &["validate_filters = on"]).len();
+    let analytical = interleave(&mut servers, run, &["executor = analytics"]).len();
+    assert!(filters < ranges && analytical < ranges, "{filters} and {analytical} needless failures, against {ranges}");
+}
+
+#[test]
+fn filters_alone_keep_commit_order_on_shards() {
+    interleave(&mut Servers::start(&FILTERED, true), (seed(), 150), &["replay_transactions = off"]);
 }
 
 #[test]
 fn transactions_that_wait_for_each_other_run_in_commit_order() {
-    let (mut random, mut servers) = (StdRng::seed_from_u64(seed()), Servers::start());
+    let (mut random, mut servers) = (StdRng::seed_from_u64(seed()), Servers::start(&MIXED, false));
     for round in 0..number("CAIRN_ROUNDS", 100) {
         servers.reset();
-        let mut transactions = [0, 1, 2].map(|at| Transaction::random(&mut random, at));
+        let mut transactions = [0, 1, 2].map(|at| Transaction::random(&mut random, &STATEMENTS, (at, "")));
         let run = |client: &mut Client, transaction: &mut Transaction| {
             // The ticket's lock lasts until the commit, so its number gives the commit order.
             let at = transaction.steps.len() - 1;
