@@ -45,10 +45,11 @@ pub struct HistoryReport {
     entries: Vec<Arc<Entry>>,
     statements: Arc<Vec<StatementDetails>>,
     /// It must stay last: an earlier release ends its report before it, and ignores the rest of a longer one.
-    #[serde(deserialize_with = "empty_if_missing")]
+    #[serde(default, deserialize_with = "empty_if_missing")]
     conflicts: Arc<Vec<ConflictCounts>>,
 }
 
+/// `postcard` has no field names, so only an error shows that a report has ended.
 fn empty_if_missing<'de, D: Deserializer<'de>>(from: D) -> Result<Arc<Vec<ConflictCounts>>, D::Error> {
     Ok(Arc::new(Vec::deserialize(from).unwrap_or_default()))
 }
@@ -173,5 +174,20 @@ impl CumulativeStatistics {
         let history = lock(&self.history);
         let others = history.reported.iter().map(|(name, other)| (name.clone(), other.conflicts.clone()));
         others.chain([(history.name.clone(), own)]).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_report_without_conflicts_is_accepted_in_both_encodings() {
+        let json = r#"{"instance": "i2", "entries": [], "statements": []}"#;
+        let from_json: HistoryReport = serde_json::from_str(json).expect("a report");
+        let from_bytes: HistoryReport = postcard::from_bytes(&[2, b'i', b'2', 0, 0]).expect("a report");
+        for report in [from_json, from_bytes] {
+            assert_eq!((report.instance.as_str(), report.conflicts.len()), ("i2", 0));
+        }
     }
 }
