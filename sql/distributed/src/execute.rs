@@ -99,7 +99,7 @@ async fn run_uncompiled(
 ) -> Result<Result<Completed, Rc<Prepared>>, Failure> {
     let alone = options.alone && !backend.in_block();
     if matches!(prepared.statement(), Some(Statement::Ddl(_))) {
-        return Ok(Err(propagate::fetch_rows_for_ddl(backend, prepared, params, deadline).await?));
+        return Ok(Err(propagate::fetch_rows_for_ddl(backend, prepared, params, alone, deadline).await?));
     }
     if backend.accesses_remote_tables(&prepared) {
         snapshot::open_distributed_snapshot(backend, deadline).await?;

@@ -61,19 +61,33 @@ pub(super) fn use_read_committed(backend: &mut Backend) -> bool {
     true
 }
 
-/// Switches a serializable copy of a query's rows to REPEATABLE READ if it is alone in its transaction, and returns
-/// whether it has. Validation would fail it whenever another session writes to a table that it reads. The caller takes
-/// the snapshot once it holds its locks.
-pub(super) fn use_repeatable_read_for_copy(backend: &mut Backend, prepared: &Prepared, ddl: &Ddl) -> bool {
+/// Returns whether a statement is a serializable copy of a query's rows that is alone in its transaction. Validation would
+/// fail it whenever another session writes to a table that it reads.
+fn is_lone_copy(backend: &Backend, prepared: &Prepared, ddl: &Ddl) -> bool {
     let is_copy = matches!(ddl, Ddl::CreateTableAs { query: Some(_), .. } | Ddl::Refresh { query: Some(_), .. });
     // Even a STABLE routine can write, by calling a volatile one.
     let may_write = prepared.bound.as_ref().is_some_and(|bound| bound.flags.locking || bound.flags.procedures);
     let is_serializable = backend.state.active_ref().is_some_and(|it| it.isolation == IsolationLevel::Serializable);
     let is_alone = !backend.in_block() && backend.call_depth() == 0 && !backend.audit.is_in_procedure;
-    let is_switched = is_copy
-        && is_serializable
-        && is_alone
-        && !(may_write || backend.core.has_remote_tiers() || backend.is_participant())
+    is_copy && is_serializable && is_alone && !(may_write || backend.is_participant())
+}
+
+/// Like `use_repeatable_read_for_copy`, for a database with shards. There READ COMMITTED gives a statement one snapshot
+/// too, whereas REPEATABLE READ would need every shard, and is validated if constraints span shards.
+#[doc(hidden)]
+pub fn use_statement_snapshot_for_copy(backend: &mut Backend, prepared: &Prepared, ddl: &Ddl) -> bool {
+    is_lone_copy(backend, prepared, ddl)
+        && backend.catalog().objects.event_triggers().next().is_none()
+        // After a hand-over, only the participants show that earlier statements of a pipeline share the transaction.
+        && !backend.remote.has_participants(backend)
+        && use_read_committed(backend)
+}
+
+/// Switches such a copy to REPEATABLE READ, and returns whether it has. The caller takes the snapshot once it holds its
+/// locks.
+pub(super) fn use_repeatable_read_for_copy(backend: &mut Backend, prepared: &Prepared, ddl: &Ddl) -> bool {
+    let is_switched = is_lone_copy(backend, prepared, ddl)
+        && !backend.core.has_remote_tiers()
         && backend.with_txn(Rerun::use_repeatable_read);
     if is_switched {
         backend.state.active().expect("a transaction is running").isolation = IsolationLevel::RepeatableRead;

@@ -68,6 +68,7 @@ pub(crate) async fn fetch_rows_for_ddl(
     backend: &mut Backend,
     prepared: Rc<Prepared>,
     params: &[Datum],
+    alone: bool,
     deadline: Option<Instant>,
 ) -> Result<Rc<Prepared>, Failure> {
     let Some(Statement::Ddl(ddl)) = prepared.statement() else { return Ok(prepared) };
@@ -75,8 +76,12 @@ pub(crate) async fn fetch_rows_for_ddl(
     if source_query(ddl).is_none() {
         return Box::pin(partitions::align_for_attach(backend, prepared, deadline)).await;
     }
+    let is_unvalidated = alone && ddl::online::use_statement_snapshot_for_copy(backend, &prepared, ddl);
     // Lock the catalog first: once the rows are embedded, the statement cannot be bound again.
     let prepared = ddl::lock_catalog_and_rebind(backend, prepared, deadline).await?.prepared;
+    if is_unvalidated {
+        backend.with_txn(|shard, txn| shard.see_newest(txn));
+    }
     let Some(Statement::Ddl(ddl)) = prepared.statement() else { return Ok(prepared) };
     let Some(query) = source_query(ddl) else { return Ok(prepared) };
     let is_source = query_snapshot::begin_source_query(backend, &prepared);
