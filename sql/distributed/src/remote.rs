@@ -95,6 +95,17 @@ impl Remote for Distributed {
         backend.remote_state.get_mut().abort_participants(&backend.core);
     }
 
+    fn on_rewind(&self, backend: &mut Backend) {
+        let state = backend.remote_state.get_mut();
+        let replayed = std::mem::take(&mut state.query_snapshot).into_replay();
+        state.abort_participants(&backend.core);
+        state.query_snapshot = replayed;
+    }
+
+    fn on_failed_replay(&self, backend: &mut Backend) {
+        backend.remote_state.get_mut().lost_participant = true;
+    }
+
     fn on_rollback_to(&self, backend: &mut Backend, position: usize, savepoint: &Savepoint) {
         backend.remote_state.get_mut().roll_back_to(position, savepoint);
         backend.remote_state.get_mut().forget_cursors();

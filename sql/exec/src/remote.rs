@@ -82,6 +82,16 @@ pub trait Remote {
     /// Closes the connections to the transaction's participants, which then abort their parts.
     fn on_abort(&self, backend: &mut Backend);
 
+    /// Aborts the participants of a transaction that is about to run again. `roll_back_participants` waits for them.
+    #[doc(hidden)]
+    fn on_rewind(&self, backend: &mut Backend) {
+        self.on_abort(backend);
+    }
+
+    /// Prevents the commit of a transaction whose replay has failed, also after a hand-over.
+    #[doc(hidden)]
+    fn on_failed_replay(&self, _: &mut Backend) {}
+
     /// Records a rollback to the savepoint at this position. `roll_back_participants` sends it.
     fn on_rollback_to(&self, backend: &mut Backend, position: usize, savepoint: &Savepoint);
 

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 /// A command name, with a row count for statements that have one.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct Tag {
     words: Cow<'static, str>,
     rows: Option<u64>,

@@ -53,7 +53,7 @@ pub(crate) async fn run(
         owner = table_owner::enter_write(backend, &prepared)?;
     }
     let Some(bound) = prepared.statement() else { return Ok(Completed::Empty) };
-    replay::check_statement(backend, bound);
+    replay::check_statement(backend, &prepared);
     check_allowed(backend, &prepared, bound)?;
     let statement = StatementContext::new(backend, &prepared, params, options);
     let done = match bound {

@@ -20,6 +20,7 @@ use cairn_sql_exec::plan::prepare::{self, ParameterizedStatement};
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::tag::Tag;
 use cairn_sql_exec::transaction::handover::Mobility;
+use cairn_sql_exec::transaction::replay::OnOwnShard;
 use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_exec::transaction::{control, deferred, deferred_triggers, replay};
 use cairn_sql_parser::{parse, with_escapes};
@@ -102,7 +103,7 @@ impl Session {
         } else if let Some(name) = prepared.non_transactional_command().filter(|_| backend.core.site().owns_shard()) {
             Box::pin(run_and_commit(backend, name, &statement, client)).await?
         } else {
-            replay::run(backend, &statement, client).await?
+            replay::run::<OnOwnShard>(backend, &statement, client).await?
         };
         let (is_query, objects) = (prepared.query().is_some(), backend.session_state.get_mut());
         // A point read has ended its transaction already.
@@ -238,7 +239,7 @@ pub(crate) async fn run_simple(
     let completed = if may_move(backend, &statement) {
         statements::run(backend, &statement, client).await?
     } else {
-        match replay::run(backend, &statement, client).await {
+        match replay::run::<OnOwnShard>(backend, &statement, client).await {
             Ok(completed) => completed,
             Err(failure) => {
                 let failed = (prepared.clone(), failure);
@@ -292,7 +293,10 @@ pub(crate) async fn end_implicit_transaction(backend: &mut Backend, client: &mut
             if replay::is_commit_at_risk(backend) {
                 replay::prepare_commit(backend, ClientRef::new(client)).await?;
             }
-            Ok(control::commit_transaction(backend, client).await?)
+            match backend.core.has_remote_tiers() {
+                true => replay::commit_implicit::<OnOwnShard>(backend, ClientRef::new(client)).await,
+                false => Ok(control::commit_transaction(backend, client).await?),
+            }
         }
         _ => Ok(()),
     }

@@ -1,6 +1,7 @@
 //! A serializable transaction fails only if its client has seen something that has since changed.
 
 mod generated;
+mod sharded;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;

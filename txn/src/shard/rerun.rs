@@ -19,7 +19,11 @@ impl Rerun {
     /// Returns whether [`Self::rewind`] can undo all that the transaction has done.
     pub fn is_possible(txn: &Txn) -> bool {
         let state = txn.state();
-        state.tracking && state.access == Access::ReadWrite && !state.pinned && state.writes.bulk_load().is_none()
+        // After a hand-over, only the participants may have run statements.
+        (state.tracking || state.statements == 0)
+            && state.access == Access::ReadWrite
+            && !state.pinned
+            && state.writes.bulk_load().is_none()
     }
 
     /// Returns whether a commit would pass validation now. If so the snapshot advances, so that the commit does not

@@ -22,6 +22,7 @@ use cairn_sql_exec::core::wait_graph;
 use cairn_sql_exec::failure::{catalog_error, serialization_failure, txn_error};
 use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::tag::Tag;
+use cairn_sql_exec::transaction::replay::holds;
 use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_exec::transaction::two_phase::{self, PartFormat};
 use cairn_sql_exec::transaction::{control, ddl_locks, timestamps};
@@ -203,6 +204,9 @@ async fn prepare(backend: &mut Backend, gid: &str, participants: Vec<String>) ->
     }
     two_phase::check_deferred_constraints(backend).await?;
     two_phase::check_preparable(backend, true)?;
+    if holds::may_delay_commit(backend) {
+        holds::wait(backend).await?;
+    }
     let has_ddl = backend.state.active_ref().is_some_and(|active| active.catalog.is_some());
     if has_ddl {
         ddl_locks::store_additive_changes(backend).await?;

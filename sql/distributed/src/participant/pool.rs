@@ -15,6 +15,7 @@ use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::core::Core;
 use cairn_sql_exec::core::replica_sets::RemovalFlag;
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::transaction::replay::holds;
 use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_router::moving::LockedCursors;
 use cairn_sql_types::{SqlError, SqlState};
@@ -419,6 +420,10 @@ pub(crate) async fn acquire_participant(
     // The participant's snapshot includes all commits up to this one.
     let newest = backend.core.with_shard(|shard| shard.newest());
     let mut participant = connect_participant(backend, replica_set, deadline).await?;
+    // The hold must precede the participant's snapshot.
+    if let Some(tables) = holds::held_tables(backend).filter(|_| !participant.is_enlisted) {
+        participant.remote.defer(Step::Set(holds::HELD_TABLES_SETTING.to_owned(), Some(tables.to_owned())));
+    }
     let begun = if is_detached { Ok(()) } else { enlist_participant(backend, &mut participant, newest) };
     backend.remote_state.get_mut().requests += 1;
     participant.has_work |= !backend.remote_state.get().only_reads;

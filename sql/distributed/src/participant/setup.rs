@@ -22,6 +22,7 @@ use cairn_sql_exec::core::wait_graph;
 use cairn_sql_exec::execute::statements::ResultOptions;
 use cairn_sql_exec::plan::prepare;
 use cairn_sql_exec::settings::assign;
+use cairn_sql_exec::transaction::replay::holds;
 use cairn_sql_exec::transaction::{control, savepoint};
 use cairn_sql_parser::parse;
 use cairn_sql_types::{SqlError, SqlState, large};
@@ -82,6 +83,10 @@ impl Step {
                 control::begin_block(backend, &modes, &mut NullClient)?;
                 backend.settings.eval_mut().transaction_start = *start;
                 backend.activity.transaction_began.set(*start);
+                Ok(())
+            }
+            Self::Set(name, Some(tables)) if name == holds::HELD_TABLES_SETTING => {
+                holds::begin_on_participant(backend, tables);
                 Ok(())
             }
             Self::Set(name, value) => assign::install_parameter(backend, name, value.as_deref()),

@@ -17,9 +17,8 @@ use cairn_sql_exec::client::Client;
 use cairn_sql_exec::client_ref::ClientRef;
 use cairn_sql_exec::failure::{Failure, serialization_failure};
 use cairn_sql_exec::layers::BoxFuture;
-use cairn_sql_exec::transaction::control;
 use cairn_sql_exec::transaction::locks::table_tag;
-use cairn_sql_exec::transaction::two_phase;
+use cairn_sql_exec::transaction::{control, replay, two_phase};
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Shard, SpaceId, TableLockMode, TableLockTag, Txn};
 
@@ -165,7 +164,7 @@ pub(crate) async fn wait_for_catalog_log(backend: &Backend, deadline: Option<Ins
 /// Commits a participant in one phase. After an interruption it still waits for the response, because only the
 /// participant knows whether the cancellation arrived in time.
 pub(crate) async fn commit_one_phase(
-    backend: &Backend,
+    backend: &mut Backend,
     part: &mut Participant,
     deadline: Option<Instant>,
 ) -> Result<(), SqlError> {
@@ -182,6 +181,10 @@ pub(crate) async fn commit_one_phase(
     };
     let response = response.map_err(|error| part.remote.commit_error(error));
     part.remote.in_flight |= reason.is_some();
+    // Whatever fails after this, a replay would write the rows twice.
+    if response.is_ok() {
+        replay::forbid(backend);
+    }
     match (response, reason) {
         (Err(error), Some(reason)) if error.state() == SqlState::QUERY_CANCELED => Err(reason),
         (response, _) => response,

@@ -7,6 +7,8 @@
 //!
 //! A write may advance its shard alone, so it discards the time. The commit then validates all reads, and only a query
 //! that reads several shards by itself chooses a new time.
+//!
+//! A replay knows which shards the queries will need, and chooses one time for all of them at its first query.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -40,6 +42,10 @@ pub(crate) struct QuerySnapshot {
     uses_catalog_shard: bool,
     /// Whether a statement has changed or locked rows.
     has_written: bool,
+    /// The shards for which the transaction has last chosen a time.
+    shards: Vec<Arc<str>>,
+    /// Whether that was in a previous execution.
+    is_replay: bool,
 }
 
 /// A running statement that reads at the [`QuerySnapshot`].
@@ -49,6 +55,11 @@ pub(crate) struct SerializableQuery {
 }
 
 impl QuerySnapshot {
+    /// Returns the state with which a replay of the transaction begins.
+    pub(crate) fn into_replay(self) -> Self {
+        Self { is_replay: !self.shards.is_empty(), shards: self.shards, ..Self::default() }
+    }
+
     /// Records that the transaction is about to change or lock rows.
     pub(crate) fn begin_write(&mut self) {
         (self.time, self.is_adopted, self.has_written) = (None, false, true);
@@ -140,7 +151,8 @@ pub(crate) async fn begin_statement(
     let mut rewrites = prepared.tables().iter().filter_map(|used| Some(catalog.table(used.table)?.rewritten_at));
     own.time.take_if(|time| rewrites.any(|at| at != Timestamp::MAX && time.at < at));
     state.serializable_query = Some(SerializableQuery { uses_catalog_shard: is_local });
-    if is_local && state.has_participants() { Box::pin(before_read(backend, &[], deadline)).await } else { Ok(()) }
+    let has_shards = state.has_participants() || state.query_snapshot.is_replay;
+    if is_local && has_shards { Box::pin(before_read(backend, &[], deadline)).await } else { Ok(()) }
 }
 
 /// Gives the running query one snapshot of these shards and of those that the transaction has used.
@@ -167,7 +179,7 @@ pub(crate) fn is_needed(backend: &Backend, shards: &[Arc<str>]) -> bool {
         None => enlisted.clone().any(|part| part.replica_set == *shard),
     };
     let counts_catalog_shard = query.uses_catalog_shard || own.uses_catalog_shard && !own.has_written;
-    shards.len() + earlier + usize::from(counts_catalog_shard) > 1
+    (shards.len() + earlier + usize::from(counts_catalog_shard) > 1 || own.is_replay && !own.has_written)
         && !(shards.iter().all(is_covered) && reads_at_one_time(backend, enlisted.clone()))
         // During a rolling upgrade, only the commit validates the reads.
         && enlisted.all(|part| part.remote.supports(Feature::ADVANCING_SNAPSHOTS))
@@ -200,12 +212,16 @@ async fn advance(backend: &mut Backend, shards: &[Arc<str>], deadline: Option<In
     let enlisted = state.participants.iter().filter(|part| part.is_enlisted);
     let enlisted = Vec::from_iter(enlisted.map(|part| part.replica_set.clone()));
     let mut wanted = [shards, &enlisted].concat();
+    if std::mem::take(&mut state.query_snapshot.is_replay) {
+        wanted.append(&mut state.query_snapshot.shards);
+    }
     // Further shards cost nothing here. Between processes, a query must not depend on a shard that it does not use.
     if is_one_process(&core) {
         wanted.extend(sets_in_use(&core, &backend.catalog()).iter().cloned());
     }
     wanted.sort_unstable();
     wanted.dedup();
+    backend.remote_state.get_mut().query_snapshot.shards.clone_from(&wanted);
     let time = choose_statement_time(backend, &wanted, deadline).await?;
     if leads_catalog_shard(&core) {
         // Later reads must see at least the local commits that this snapshot sees.

@@ -269,9 +269,9 @@ impl Host for SessionHost<'_> {
         args: &[Datum],
     ) -> Result<Datum, SqlError> {
         let evaluate = || {
-            let reused = self.sequences.borrow_mut().values.reuse(Source::Function(name), args);
+            let reused = self.sequences.borrow_mut().values.reuse(Source::Function(name.into()), args);
             let value = reused.map_or_else(|| kernel(context, args), Ok)?;
-            self.sequences.borrow_mut().values.log(Source::Function(name), args, &value);
+            self.sequences.borrow_mut().values.log(Source::Function(name.into()), args, &value);
             Ok(value)
         };
         match self.offload_policy {

@@ -37,9 +37,11 @@ pub(crate) struct SessionSequences {
     pub(crate) must_revoke: bool,
     /// The values for a replay. They are kept and undone together with `allocations`.
     pub(crate) values: VolatileValues,
-    /// The `currval` of each sequence and the sequence of `lastval`, before a logged transaction first advanced it.
-    before_transaction: Vec<(Oid, Option<i64>, Option<Oid>)>,
+    pub(crate) before_transaction: EarlierValues,
 }
+
+/// The `currval` of each sequence and the sequence of `lastval`, before a logged transaction first advanced it.
+pub(crate) type EarlierValues = Vec<(Oid, Option<i64>, Option<Oid>)>;
 
 /// The undo record of one `nextval` call.
 #[derive(Debug)]

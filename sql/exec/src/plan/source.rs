@@ -40,11 +40,11 @@ impl LiteralContext {
     }
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct Column(Arc<str>, Type, Option<(Oid, i16)>);
 
 /// The result columns of a statement, if it returns rows.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ColumnList(Option<Vec<Column>>);
 
 impl ColumnList {
@@ -61,7 +61,7 @@ impl ColumnList {
 }
 
 /// The text of a prepared statement, with everything that its binding has determined.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct StatementSource {
     text: String,
     params: Vec<Type>,

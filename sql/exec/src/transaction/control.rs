@@ -17,7 +17,7 @@ use crate::client_ref::ClientRef;
 use crate::core::Core;
 use crate::core::database::Database;
 use crate::execute::statements::ResultOptions;
-use crate::failure::{Failure, catalog_error, serialization_failure, txn_error};
+use crate::failure::{Failure, catalog_error, txn_error};
 use crate::functions::side_effects;
 use crate::layers::BoxFuture;
 use crate::lease::grantor;
@@ -248,12 +248,19 @@ pub fn rollback_block(backend: &mut Backend, chain: bool, client: &mut impl Clie
 
 fn begin_chained(backend: &mut Backend, next: Option<Characteristics>) -> Result<(), SqlError> {
     if let Some(next) = next {
-        let storage = storage_access(backend.temporary_objects().is_some(), next.access);
-        let mut active = begin_transaction(backend, next.isolation, next.access, storage)?;
-        (active.deferrable, active.chained) = (next.deferrable, true);
+        let mut active = begin_with(backend, next)?;
+        active.chained = true;
         backend.state = TransactionState::Block(active);
     }
     Ok(())
+}
+
+/// Begins a transaction with the characteristics of an earlier one.
+pub(super) fn begin_with(backend: &mut Backend, modes: Characteristics) -> Result<ActiveTransaction, SqlError> {
+    let storage = storage_access(backend.temporary_objects().is_some(), modes.access);
+    let mut active = begin_transaction(backend, modes.isolation, modes.access, storage)?;
+    active.deferrable = modes.deferrable;
+    Ok(active)
 }
 
 fn warn_no_transaction(client: &mut impl Client) {
@@ -307,8 +314,7 @@ pub async fn commit_transaction(backend: &mut Backend, client: &mut impl Client)
         abort_transaction(backend, client);
         return Err(error);
     }
-    if backend.core.holds.exist()
-        && backend.state.active_ref().is_some_and(|active| active.txn.has_writes())
+    if holds::may_delay_commit(backend)
         && let Err(error) = holds::wait(backend).await
     {
         abort_transaction(backend, client);
@@ -537,7 +543,11 @@ pub fn clean_up_transaction(backend: &mut Backend, committed: bool, client: &mut
     backend.dispatcher.close_transaction_cursors(backend, committed);
     release_transaction_resources(backend);
     for (name, value) in backend.settings.end_transaction(committed) {
-        assign::report_parameter(backend, name, &value, client);
+        // A replay discards the output of the failed commit.
+        match !committed && backend.transaction.replay.outlives_transaction {
+            true => assign::defer_parameter_status(backend, name),
+            false => assign::report_parameter(backend, name, &value, client),
+        }
     }
 }
 
@@ -581,7 +591,9 @@ pub async fn wait_durable(backend: &mut Backend, index: LogIndex) -> Result<(), 
         CommitOutcome::Happened => Ok(()),
         CommitOutcome::DidNotHappen => {
             let message = "could not commit because the leader changed before the transaction was replicated";
-            Err(serialization_failure(message))
+            // No other transaction has caused this, so a coordinator does not replay it.
+            Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
+                .hint("The transaction might succeed if retried."))
         }
         CommitOutcome::Unknown => {
             let mut error = SqlError::new(

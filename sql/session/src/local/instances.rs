@@ -4,6 +4,7 @@ use cairn_sql_distributed::transaction::handover::{ParticipantConnections, count
 use cairn_sql_exec::cancel::CancelFlag;
 use cairn_sql_exec::core::cluster_sessions::{self, CollectReports, InstanceReport, SessionReport, SignalSender};
 use cairn_sql_exec::transaction::handover::Mobility;
+use cairn_sql_exec::transaction::replay::MovingLog;
 use cairn_sql_exec::transaction::table_locks::{LockList, MovingLocks};
 use cairn_sql_types::SqlError;
 use cairn_txn::Timestamp;
@@ -24,6 +25,10 @@ pub struct SessionImage {
     state: MovingState,
     objects: ObjectSources,
     locks: LockList,
+    /// It is encoded after the message that contains the image, where earlier releases ignore it.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub replay_log: Option<MovingLog>,
 }
 
 #[doc(hidden)]
@@ -125,9 +130,10 @@ impl Session {
     /// Like [`Self::depart`]. The caller keeps the locks until the other instance has restored the session.
     pub fn depart_to_instance(&mut self) -> (SessionImage, MovingLocks) {
         let (activity, backend) = (self.report(), &mut self.backend);
+        let replay_log = MovingLog::take_for_instance(backend);
         let (objects, (state, locks)) = (ObjectSources::take(backend), MovingState::take(backend));
         let clock = backend.core.shared_clock().now().0;
-        (SessionImage { clock, activity, state, objects, locks: locks.list() }, locks)
+        (SessionImage { clock, activity, state, objects, locks: locks.list(), replay_log }, locks)
     }
 
     /// Like [`Self::arrive`].
@@ -136,9 +142,13 @@ impl Session {
         image: SessionImage,
         participants: ParticipantConnections,
     ) -> Result<(), SqlError> {
-        let (SessionImage { clock, activity, state, objects, locks }, backend) = (image, &mut self.backend);
+        let (SessionImage { clock, activity, state, objects, locks, replay_log }, backend) = (image, &mut self.backend);
         backend.core.shared_clock().observe(Timestamp(clock));
         activity.resume_in(backend);
-        state.restore(backend, participants, |backend| objects.restore(backend), |backend| locks.restore(backend))
+        state.restore(backend, participants, |backend| objects.restore(backend), |backend| locks.restore(backend))?;
+        if let Some(log) = replay_log {
+            log.restore(backend);
+        }
+        Ok(())
     }
 }

@@ -10,6 +10,7 @@ use cairn_sql_binder::utility::Utility;
 use cairn_sql_distributed::query::admission::{Admission, admission, copy_locks, count_requests, shard_of};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, NullClient};
+use cairn_sql_exec::client_ref::ClientRef;
 use cairn_sql_exec::execute::output;
 use cairn_sql_exec::execute::statements::{Completed, ResultOptions, send_deferred_notices};
 use cairn_sql_exec::failure::{Failure, serialization_failure};
@@ -20,7 +21,7 @@ use cairn_sql_exec::plan::revalidate::{self, is_plan_current};
 use cairn_sql_exec::settings::Settings;
 use cairn_sql_exec::transaction::handover::is_move_request;
 use cairn_sql_exec::transaction::state::TransactionState;
-use cairn_sql_exec::transaction::{conflicts, control, savepoint, table_locks};
+use cairn_sql_exec::transaction::{control, replay, savepoint, table_locks};
 use cairn_sql_types::{Datum, SqlError};
 use serde::{Deserialize, Serialize};
 
@@ -97,33 +98,54 @@ pub(crate) async fn run(
     }
     let StatementContext { prepared, params, options, .. } = *statement;
     admit(backend, prepared, params, options)?;
-    conflicts::begin_statement(backend, statement);
-    let (mark, requests, utility) = (client.mark(), count_requests(backend), prepared.utility());
-    let is_attempt = !backend.is_failed() && admission(backend, prepared) == Admission::Attempt;
-    if is_attempt {
-        begin_attempt(backend)?;
+    let done = replay::run::<OnCoordinator>(backend, statement, client).await;
+    if !matches!(done, Err(Failure::Move)) {
+        let (progress, utility) = (&mut movement(&mut backend.session_state).progress, prepared.utility());
+        progress.statements = progress.statements.saturating_add(u32::from(utility.is_none()));
+        (progress.ends_transaction, progress.has_followed) = (options.alone, false);
+        progress.has_committed |= done.is_ok() && matches!(utility, Some(Utility::Commit { .. }));
     }
-    backend.output_control().was_flushed.set(false);
-    let done = pipeline::run(backend, statement, client).await;
-    if matches!(done, Err(Failure::Move)) {
+    done
+}
+
+/// The execution of an admitted statement on a coordinator.
+struct OnCoordinator;
+
+impl replay::Execute for OnCoordinator {
+    async fn run(
+        backend: &mut Backend,
+        statement: &StatementContext<'_>,
+        client: &mut impl Client,
+    ) -> Result<Completed, Failure> {
+        let (prepared, mark, requests) = (statement.prepared, client.mark(), count_requests(backend));
+        let is_attempt = !backend.is_failed() && admission(backend, prepared) == Admission::Attempt;
         if is_attempt {
-            Box::pin(roll_back_attempt(backend)).await?;
-        } else if utility.is_some() || count_requests(backend) != requests || backend.output_control().was_flushed.get()
-        {
-            movement(&mut backend.session_state).history.failed_text = Some(prepared.text.clone());
-            return Err(too_late_error().into());
-        } else {
-            backend.undo_side_effects();
+            begin_attempt(backend)?;
         }
-        client.rewind(mark);
-        return done;
+        backend.output_control().was_flushed.set(false);
+        let done = pipeline::run(backend, statement, client).await;
+        if matches!(done, Err(Failure::Move)) {
+            let has_begun = count_requests(backend) != requests || backend.output_control().was_flushed.get();
+            if is_attempt {
+                Box::pin(roll_back_attempt(backend)).await?;
+            } else if prepared.utility().is_some() || has_begun {
+                movement(&mut backend.session_state).history.failed_text = Some(prepared.text.clone());
+                return Err(too_late_error().into());
+            } else {
+                backend.undo_side_effects();
+            }
+            client.rewind(mark);
+            return done;
+        }
+        let ended = if is_attempt { end_attempt(backend) } else { Ok(()) };
+        done.and_then(|completed| Ok(ended.map(|()| completed)?))
     }
-    let ended = if is_attempt { end_attempt(backend) } else { Ok(()) };
-    let progress = &mut movement(&mut backend.session_state).progress;
-    progress.statements = progress.statements.saturating_add(u32::from(utility.is_none()));
-    (progress.ends_transaction, progress.has_followed) = (options.alone, false);
-    progress.has_committed |= done.is_ok() && matches!(utility, Some(Utility::Commit { .. }));
-    done.and_then(|completed| Ok(ended.map(|()| completed)?))
+
+    async fn commit(backend: &mut Backend, client: &mut impl Client) -> Result<(), Failure> {
+        let done = control::commit_transaction_boxed(backend, ClientRef::new(client)).await;
+        movement(&mut backend.session_state).progress.has_committed |= done.is_ok();
+        done.map_err(|error| Failure::from(if is_move_request(&error) { too_late_error() } else { error }))
+    }
 }
 
 /// Fails with a move request if a client's statement must start on another core.
@@ -266,9 +288,7 @@ pub(crate) async fn commit_implicit(backend: &mut Backend, client: &mut impl Cli
     {
         return Err(Failure::Move);
     }
-    let done = control::commit_transaction(backend, client).await;
-    movement(&mut backend.session_state).progress.has_committed |= done.is_ok();
-    done.map_err(|error| Failure::from(if is_move_request(&error) { too_late_error() } else { error }))
+    replay::commit_implicit::<OnCoordinator>(backend, ClientRef::new(client)).await
 }
 
 fn too_late_error() -> SqlError {

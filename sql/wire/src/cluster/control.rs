@@ -41,7 +41,7 @@ pub(crate) enum Control {
     Accepted(u64),
     /// It has refused, with this SQLSTATE and message.
     Refused([u8; 5], String),
-    /// The receiver continues the session.
+    /// The receiver continues the session. Its replay log follows, which earlier releases ignore.
     Move(Box<ConnectionImage>),
     /// Follows the last message that was relayed to a delegate whose session has returned.
     Reclaim,
@@ -102,6 +102,7 @@ impl Control {
     pub(crate) fn queue(&self, peer: &mut Buffered) -> io::Result<()> {
         let body = match self {
             Self::History(report) => postcard::to_stdvec(&(Self::Alive, report)),
+            Self::Move(image) => postcard::to_stdvec(&(self, &image.session.replay_log)),
             _ => postcard::to_stdvec(self),
         };
         let body = body.map_err(io::Error::other)?;
@@ -113,6 +114,10 @@ impl Control {
     fn decode(body: &[u8]) -> io::Result<Self> {
         Ok(match postcard::take_from_bytes::<Self>(body).map_err(io::Error::other)? {
             (Self::Alive, rest) => postcard::from_bytes(rest).map_or(Self::Alive, Self::History),
+            (Self::Move(mut image), rest) => {
+                image.session.replay_log = postcard::from_bytes(rest).ok().flatten();
+                Self::Move(image)
+            }
             (message, _) => message,
         })
     }

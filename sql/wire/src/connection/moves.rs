@@ -31,7 +31,7 @@ pub(crate) struct MovingConnection {
 /// A connection on its way to another instance. The socket stays behind.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ConnectionImage {
-    session: SessionImage,
+    pub(crate) session: SessionImage,
     skipping: bool,
     interrupted: Option<Action>,
     /// Those of the transaction's participants.

@@ -42,6 +42,7 @@ pub(crate) enum NoReplay {
     Command,
     Cursor,
     SideEffect,
+    Lock,
     TooLarge,
     PartlySent,
 }
@@ -53,6 +54,7 @@ impl NoReplay {
             Self::Command => "it has run a command that cannot be repeated, such as COPY, DECLARE or EXECUTE",
             Self::Cursor => "the session had an open cursor or a partly fetched portal",
             Self::SideEffect => "it has had an effect that cannot be undone",
+            Self::Lock => "a replay across shards would release a lock that it has asked for",
             Self::TooLarge => "its statements and results exceed the limit of the replay log",
             Self::PartlySent => "the statement had already sent a part of its result",
         }
@@ -103,6 +105,11 @@ impl ConflictTrace {
             self.clear();
         }
         self.has_begun = true;
+    }
+
+    /// Makes the next transaction continue this trace, because it takes the place of the one that has failed.
+    pub(crate) fn expect_restart(&mut self) {
+        self.has_begun = false;
     }
 
     /// Records why the replay log is dropped.

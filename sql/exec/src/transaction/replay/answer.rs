@@ -22,12 +22,14 @@ const DISCARD_BYTES: usize = 64 << 10;
 static KEYS: LazyLock<[RandomState; 2]> = LazyLock::new(Default::default);
 
 /// Encoded messages. Equality does not depend on the pieces in which they were appended.
-#[derive(Debug)]
+#[derive(Debug, serde::Serialize, serde::Deserialize)]
 pub(super) enum Answer {
     Verbatim(Vec<u8>),
     /// A keyed digest of 128 bits.
+    #[serde(skip)]
     Digest(Box<[DefaultHasher; 2]>),
     /// The client does not show its output. This equals no answer.
+    #[serde(skip)]
     Unknown,
 }
 

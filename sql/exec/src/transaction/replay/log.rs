@@ -4,7 +4,6 @@
 //! transaction, and is dropped as soon as anything runs that it does not contain or that cannot be undone.
 
 use std::rc::Rc;
-use std::sync::Arc;
 
 use cairn_sql_binder::tree::Statement;
 use cairn_sql_binder::utility::{IsolationLevel, Utility};
@@ -12,15 +11,16 @@ use cairn_sql_types::encoding::Encoding;
 use cairn_sql_types::memory_quota::MemoryCharge;
 use cairn_sql_types::{Datum, SqlError, footprint};
 use cairn_txn::{Access, WriteMark};
+use serde::{Deserialize, Serialize};
 
 use super::answer::Answer;
-use super::values::LoggedValue;
+use super::moving::MovedStatement;
+use super::values::{LoggedValue, reads_tables};
 use crate::backend::Backend;
-use crate::client::{Format, Formats, Severity};
+use crate::client::{Formats, Severity};
 use crate::execute::statements::Completed;
 use crate::failure::Failure;
 use crate::pipeline::{Needs, StatementContext};
-use crate::plan::portable::PortableStatement;
 use crate::plan::prepared::Prepared;
 use crate::tag::Tag;
 use crate::transaction::conflicts::NoReplay;
@@ -34,7 +34,7 @@ const QUOTA_DIVISOR: usize = 16;
 const ENTRIES_KEPT: usize = 64;
 
 /// How a statement has ended, as far as its client can tell.
-#[derive(PartialEq, Eq, Debug)]
+#[derive(PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) enum Outcome {
     Completed(Tag),
     /// The fields of the error.
@@ -53,15 +53,16 @@ impl Outcome {
     }
 }
 
-/// Returns whether an error comes from a conflict, a lack of resources, a lock timeout, a cancel request or a fault.
-fn is_transient(error: &SqlError) -> bool {
+/// Returns whether an error comes from a connection, a conflict, a lack of resources, a lock timeout, a cancel request or
+/// a fault.
+pub(super) fn is_transient(error: &SqlError) -> bool {
     let state = error.state();
     error.fields().fatal
-        || ["40", "53", "55P03", "57", "58", "XX"].iter().any(|start| state.as_str().starts_with(start))
+        || ["08", "40", "53", "55P03", "57", "58", "XX"].iter().any(|start| state.as_str().starts_with(start))
 }
 
 /// One execution of a statement.
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Execution {
     pub(super) params: Box<[Datum]>,
     pub(super) rows_max: Option<u64>,
@@ -69,14 +70,26 @@ pub(super) struct Execution {
     /// The value of `statement_timestamp()`.
     pub(super) started: i64,
     pub(super) values: Vec<LoggedValue>,
+    /// See [`Effects::reads_tables`].
+    pub(super) reads_tables: bool,
     pub(super) answer: Answer,
     pub(super) outcome: Outcome,
 }
 
-/// A logged statement. One from a reader core gets its plan on this core only if it is replayed.
+/// What a client's statement and those nested in it have done. Only a database with shards records this.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Effects {
+    /// Whether their writes can depend on stored rows.
+    pub(super) reads_tables: bool,
+    /// Whether they have taken explicit locks on this core, and on participants.
+    locks_locally: bool,
+    locks_remotely: bool,
+}
+
+/// A logged statement.
 pub(super) enum Logged {
     Local(Rc<Prepared>),
-    Moved(Arc<PortableStatement>),
+    Moved(MovedStatement),
 }
 
 pub(super) struct Entry {
@@ -91,12 +104,22 @@ pub(crate) struct ReplayLog {
     pub(super) is_complete: bool,
     /// Whether a statement is running that the log contains, or will contain.
     pub(super) is_in_statement: bool,
+    /// The effects of the running statement.
+    pub(super) effects: Effects,
     pub(super) entries: Vec<Entry>,
+    /// Whether a logged statement has run LOCK TABLE or a locking clause on this core.
+    pub(super) has_explicit_locks: bool,
+    /// Whether a commit is running after whose failure the transaction can begin again.
+    pub(crate) outlives_transaction: bool,
+    /// Whether it has just begun again, and so lacks the writes of the logged statements.
+    pub(super) is_restarted: bool,
+    /// The tables that new participants must hold.
+    pub(super) held_tables: Option<String>,
     /// The end of the logged statements' writes.
     pub(super) writes: WriteMark,
     /// The settings with which the connection has encoded the answers. A replay uses the current ones.
     output_settings: Option<(Encoding, Severity)>,
-    bytes: usize,
+    pub(super) bytes: usize,
     memory: MemoryCharge,
     /// Whether the commit has waited for holds. A second wait would follow its validation.
     pub(super) has_waited: bool,
@@ -117,8 +140,11 @@ impl ReplayLog {
 
     #[inline]
     pub(crate) fn end_transaction(&mut self) {
-        self.forbid();
-        (self.failure, self.has_waited) = (None, false);
+        if !self.outlives_transaction {
+            self.forbid();
+            (self.has_explicit_locks, self.is_restarted) = (false, false);
+        }
+        (self.failure, self.has_waited, self.held_tables) = (None, false, None);
     }
 
     /// Fails if a replay has discarded the transaction's writes.
@@ -145,10 +171,11 @@ fn survives_rewind(utility: &Utility) -> bool {
 
 /// Drops the log unless a replay can undo and repeat the statement. The general path calls this for every statement,
 /// including nested ones.
-pub fn check_statement(backend: &mut Backend, statement: &Statement) {
+pub fn check_statement(backend: &mut Backend, prepared: &Prepared) {
     use Utility::*;
-    if !backend.transaction.replay.is_complete {
-        return;
+    let Some(statement) = prepared.statement().filter(|_| backend.transaction.replay.is_complete) else { return };
+    if backend.core.has_remote_tiers() {
+        record_effects(backend, prepared);
     }
     let is_repeatable = match statement {
         Statement::Ddl(_) => false,
@@ -176,17 +203,42 @@ pub(super) fn forbid_because(backend: &mut Backend, reason: NoReplay) {
     }
 }
 
+fn record_effects(backend: &mut Backend, prepared: &Prepared) {
+    // The catalog shard's table lock covers the shards.
+    let locks_tables = matches!(prepared.utility(), Some(Utility::LockTable { .. }));
+    let locks_rows = !locks_tables && prepared.tables().iter().any(|used| used.locked);
+    let locks_remotely = locks_rows && backend.accesses_remote_tables(prepared);
+    let effects = &mut backend.transaction.replay.effects;
+    effects.locks_locally |= locks_tables || locks_rows;
+    effects.locks_remotely |= locks_remotely;
+    effects.reads_tables = effects.reads_tables || reads_tables(prepared);
+}
+
+/// Records the explicit locks of a statement whose answer the client receives. The client may rely on them outside the
+/// database from now on, so no replay may release them.
+#[inline]
+pub(super) fn record_locks(backend: &mut Backend) {
+    let effects = backend.transaction.replay.effects;
+    backend.transaction.replay.has_explicit_locks |= effects.locks_locally;
+    // Every replay rolls the participants back.
+    if effects.locks_remotely {
+        forbid_because(backend, NoReplay::Lock);
+    }
+}
+
 #[inline]
 fn output_settings(backend: &Backend) -> Option<(Encoding, Severity)> {
     Some((backend.encoding(), backend.settings.decoded().min_messages))
 }
 
-fn begin_log(backend: &mut Backend) {
+pub(super) fn begin_log(backend: &mut Backend) {
     backend.transaction.replay.forbid();
+    backend.transaction.replay.has_explicit_locks = false;
     (backend.transaction.replay.output_settings, backend.transaction.replay.writes) =
         (output_settings(backend), WriteMark::default());
+    // A participant does not know what its coordinator has done with an answer.
     backend.transaction.replay.is_complete =
-        backend.settings.decoded().replays_transactions && !backend.core.has_remote_tiers();
+        backend.settings.decoded().replays_transactions && !backend.is_participant();
     backend.connection.sequences.get_mut().mark_transaction();
     backend.side_effects.take_is_irreversible();
 }
@@ -215,7 +267,7 @@ pub fn begin_entry(backend: &mut Backend, statement: &StatementContext<'_>) -> b
 /// `values` are those of the statement's previous execution.
 #[inline]
 pub(super) fn begin_execution(backend: &mut Backend, values: &[LoggedValue]) {
-    backend.transaction.replay.is_in_statement = true;
+    (backend.transaction.replay.is_in_statement, backend.transaction.replay.effects) = (true, Effects::default());
     backend.connection.sequences.get_mut().values.begin(values);
 }
 
@@ -250,6 +302,11 @@ pub(super) fn append(
     (answer, values): (Answer, Vec<LoggedValue>),
 ) {
     let StatementContext { prepared, params, options, .. } = *statement;
+    // Another core will run the statement, which has had no effect.
+    if matches!(done, Err(Failure::Move)) && !matches!(backend.state, TransactionState::Idle) {
+        return;
+    }
+    record_locks(backend);
     let Some(active) = backend.state.active_ref() else {
         // A failed block refuses every statement, and that has no effect.
         if !matches!(backend.state, TransactionState::Failed(Some(_))) {
@@ -282,7 +339,8 @@ pub(super) fn append(
         + values.iter().map(LoggedValue::memory_bytes).sum::<usize>();
     let (rows_max, describe, started) =
         (options.rows_max, options.describe, backend.settings.eval_mut().statement_start);
-    let execution = Execution { params: params.into(), rows_max, describe, started, values, answer, outcome };
+    let (params, reads_tables) = (params.into(), log.effects.reads_tables);
+    let execution = Execution { params, rows_max, describe, started, values, reads_tables, answer, outcome };
     log.entries.push(Entry { statement: Logged::Local(prepared.clone()), formats: options.formats.clone(), execution });
     if !log.memory.matches(log.bytes) {
         charge(backend);
@@ -296,48 +354,5 @@ fn charge(backend: &mut Backend) {
     if log.bytes > LOG_BYTES_MAX.min(quota.available() / QUOTA_DIVISOR) || log.memory.resize(&quota, log.bytes).is_err()
     {
         forbid_because(backend, NoReplay::TooLarge);
-    }
-}
-
-/// The log of a session that moves from a reader core to the primary core.
-#[derive(Debug)]
-pub struct MovingLog {
-    entries: Vec<(Arc<PortableStatement>, Vec<Format>, Execution)>,
-    bytes: usize,
-}
-
-impl MovingLog {
-    /// Takes the log out of a backend. Returns `None` if it is incomplete.
-    pub fn take(backend: &mut Backend) -> Option<Self> {
-        let log = &mut backend.transaction.replay;
-        let pack = |Entry { statement, formats, execution }| {
-            let statement = match statement {
-                Logged::Local(prepared) => prepared.portable(),
-                Logged::Moved(portable) => portable,
-            };
-            (statement, formats.to_list(), execution)
-        };
-        let moving =
-            log.is_complete.then(|| Self { entries: log.entries.drain(..).map(pack).collect(), bytes: log.bytes });
-        log.forbid();
-        moving
-    }
-
-    /// Gives the log to the backend in which its transaction continues.
-    pub fn restore(self, backend: &mut Backend) {
-        if backend.state.active_ref().is_none() {
-            return;
-        }
-        begin_log(backend);
-        backend.transaction.conflicts.set_moved(self.entries.iter().map(|(statement, ..)| statement.clone()));
-        let log = &mut backend.transaction.replay;
-        if log.is_complete {
-            log.bytes = self.bytes;
-            log.entries.extend(self.entries.into_iter().map(|(statement, formats, execution)| Entry {
-                statement: Logged::Moved(statement),
-                formats: Formats::from_list(formats),
-                execution,
-            }));
-        }
     }
 }

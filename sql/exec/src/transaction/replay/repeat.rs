@@ -3,6 +3,8 @@
 use std::rc::Rc;
 use std::time::Instant;
 
+use cairn_base::fault;
+use cairn_sql_binder::utility::Utility;
 use cairn_sql_catalog::Oid;
 use cairn_sql_short::Deferrals;
 use cairn_sql_types::SqlError;
@@ -10,7 +12,8 @@ use cairn_txn::Rerun;
 use rustc_hash::FxHashMap;
 
 use super::answer::{Answer, Output, Recorder};
-use super::log::{Entry, Logged, Outcome, begin_execution, end_execution};
+use super::is_conflict;
+use super::log::{Entry, Logged, Outcome, begin_execution, end_execution, is_transient, record_locks};
 use crate::backend::Backend;
 use crate::client_ref::ClientRef;
 use crate::execute::statements::ResultOptions;
@@ -38,6 +41,8 @@ enum Stop {
     Conflict,
     /// This statement has given another answer, or has done something that cannot be undone.
     Differs(Rc<str>),
+    /// It has met a deadlock, a lock timeout or a lost participant, or needs another core.
+    Blocked,
     /// It was canceled, or has timed out.
     Failed(Failure),
 }
@@ -57,18 +62,23 @@ impl Replays {
         let (started, before) = (backend.settings.eval_mut().statement_start, ClientState::of(backend));
         conflicts::begin_replay(backend, &self.conflict);
         let mut entries = std::mem::take(&mut backend.transaction.replay.entries);
-        let mut writes = entries.iter().any(|entry| !entry.execution.values.is_empty()).then(|| logged_writes(backend));
+        let knows_writes =
+            !(std::mem::take(&mut backend.transaction.replay.is_restarted) || backend.remote.has_participants(backend));
+        let has_values = entries.iter().any(|entry| !entry.execution.values.is_empty());
+        let mut writes = (knows_writes && has_values).then(|| logged_writes(backend));
         let mut repeated = Err(Stop::Conflict);
         while self.left > 0 && backend.transaction.replay.is_complete && matches!(repeated, Err(Stop::Conflict)) {
             self.left -= 1;
+            // A statement that may write other rows needs new volatile values: see `values`.
+            for Entry { execution, .. } in &mut entries {
+                if writes.is_none() && (knows_writes || execution.reads_tables) {
+                    execution.values.clear();
+                }
+            }
             rewind(backend);
             repeated = repeat(backend, &mut entries, self.deadline, client).await;
-            // Other rows need new volatile values: see `values`.
             if repeated.is_ok() && writes.take_if(|writes| !writes.is_same_as(&logged_writes(backend))).is_some() {
                 repeated = Err(Stop::Conflict);
-            }
-            if writes.is_none() && repeated.is_err() {
-                entries.iter_mut().for_each(|entry| entry.execution.values.clear());
             }
         }
         backend.settings.eval_mut().statement_start = started;
@@ -77,13 +87,16 @@ impl Replays {
                 backend.transaction.replay.entries = entries;
                 return Ok(());
             }
-            Err(Stop::Conflict) => self.fail(backend, None),
+            Err(Stop::Conflict | Stop::Blocked) => self.fail(backend, None),
             Err(Stop::Differs(text)) => self.fail(backend, Some(&text)),
             Err(Stop::Failed(failure)) => failure,
         };
         rewind(backend);
         backend.transaction.replay.forbid();
         backend.transaction.replay.failure = Some(self.conflict.clone());
+        if backend.core.has_remote_tiers() {
+            backend.remote.on_failed_replay(backend);
+        }
         before.restore(backend)?;
         Err(failure)
     }
@@ -139,8 +152,12 @@ fn logged_writes(backend: &mut Backend) -> Answer {
     digest
 }
 
-/// Returns the session to the start of its transaction. It keeps its modes, its locks, its ID and `now()`.
+/// Returns the session to the start of its transaction. It keeps its modes, its locks on this core, its ID and `now()`.
+/// Its participants roll back.
 fn rewind(backend: &mut Backend) {
+    if backend.core.has_remote_tiers() {
+        backend.remote.on_rewind(backend);
+    }
     backend.statement.set_config.take();
     backend.side_effects.discard();
     backend.statement.scratch.discard_progress();
@@ -160,7 +177,8 @@ fn rewind(backend: &mut Backend) {
     backend.transaction.pending_notifications = Default::default();
     backend.connection.sequences.get_mut().rewind_transaction();
     // Otherwise an early statement would run with the role or the tenant that a later one has set.
-    for (name, _) in backend.settings.rollback_to(SettingsMark::TRANSACTION_START) {
+    let start = if fault!(ReplayKeepsSetting) { backend.settings.mark() } else { SettingsMark::TRANSACTION_START };
+    for (name, _) in backend.settings.rollback_to(start) {
         assign::defer_parameter_status(backend, name);
     }
     assign::apply_lock_timeout(&backend.settings, &mut backend.state);
@@ -172,10 +190,14 @@ async fn repeat(
     deadline: Option<Instant>,
     client: &mut ClientRef<'_>,
 ) -> Result<(), Stop> {
+    if backend.core.has_remote_tiers() {
+        // Otherwise NOWAIT could meet a lock of the previous execution.
+        backend.remote.roll_back_participants(backend).await.map_err(|_| Stop::Blocked)?;
+    }
     for (number, Entry { statement, formats, execution }) in (1..).zip(entries) {
         let prepared = match statement {
             Logged::Local(prepared) => prepared.clone(),
-            Logged::Moved(portable) => portable.instantiate(backend),
+            Logged::Moved(moved) => moved.instantiate(backend).map_err(|_| Stop::Blocked)?,
         };
         if number % STATEMENTS_PER_SLICE == 0 {
             backend.yield_and_check(deadline).await.map_err(|error| Stop::Failed(error.into()))?;
@@ -188,19 +210,25 @@ async fn repeat(
         let mut recorder = Recorder::new(client, Output::Repeated);
         let done = pipeline::run(backend, &statement, &mut recorder).await;
         let (answer, values) = (recorder.finish(), end_execution(backend));
-        let is_same = Outcome::of(&done).as_ref() == Some(&execution.outcome) && answer.is_same_as(&execution.answer);
+        let is_same = (Outcome::of(&done).as_ref() == Some(&execution.outcome)
+            || fault!(ReplayIgnoresRowCount) && done.is_ok())
+            && (answer.is_same_as(&execution.answer)
+                || fault!(ReplayIgnoresNotice) && matches!(prepared.utility(), Some(Utility::Do(_))));
+        record_locks(backend);
         match done {
             Ok(_) if is_same && backend.transaction.replay.is_complete => {}
             Err(_) if is_same && backend.transaction.replay.is_complete => backend.statement_failed(),
-            Err(Failure::Sql(error)) if error.is_isolation_conflict() => return Err(Stop::Conflict),
+            Err(Failure::Sql(error)) if is_conflict(&error) => return Err(Stop::Conflict),
             Err(Failure::Sql(error)) if error.fields().fatal || error.state().as_str().starts_with("57") => {
                 return Err(Stop::Failed(error.into()));
             }
+            Err(Failure::Sql(error)) if is_transient(&error) => return Err(Stop::Blocked),
+            Err(Failure::Move) => return Err(Stop::Blocked),
             // The client never sees a new error, which might show a row that it has not read.
             _ => return Err(Stop::Differs(prepared.text.clone())),
         }
         // A value that this execution has not used is lost, so no later replay can use it twice.
-        execution.values = values;
+        (execution.values, execution.reads_tables) = (values, backend.transaction.replay.effects.reads_tables);
     }
     backend.transaction.replay.writes = backend.state.active_ref().map(|it| it.txn.write_mark()).unwrap_or_default();
     Ok(())
