@@ -57,6 +57,10 @@ pub struct Client {
     /// The name of each prepared statement, by its text.
     prepared: BTreeMap<String, String>,
     names: Count,
+    /// The last command tag.
+    pub tag: String,
+    /// The messages of the last command's notices.
+    pub notices: String,
 }
 
 impl Client {
@@ -73,7 +77,8 @@ impl Client {
     /// Like [`Self::connect_to`]. See [`Net::connect`] for `patience`.
     pub async fn open(net: &Rc<Net>, name: &str, database: &str, patience: Option<u64>) -> Result<Self, ClientError> {
         let pipe = net.connect(None, name, patience).await.map_err(|_| ClientError::Lost)?;
-        let mut client = Self { pipe: BufReader::new(pipe), prepared: BTreeMap::new(), names: Count::default() };
+        let (prepared, names, tag, notices) = Default::default();
+        let mut client = Self { pipe: BufReader::new(pipe), prepared, names, tag, notices };
         let mut packet = vec![0; 4];
         packet.extend_from_slice(&(3u32 << 16).to_be_bytes());
         ["user", OWNER, "database", database].iter().for_each(|word| text(&mut packet, word));
@@ -137,6 +142,7 @@ impl Client {
     /// Reads messages up to ReadyForQuery.
     async fn answer(&mut self) -> Result<Rows, ClientError> {
         let (mut rows, mut refused) = (Rows::new(), None);
+        self.notices.clear();
         loop {
             let kind = self.pipe.read_u8().await.map_err(|_| ClientError::Lost)?;
             let length = self.pipe.read_u32().await.map_err(|_| ClientError::Lost)?;
@@ -145,7 +151,9 @@ impl Client {
             match kind {
                 b'D' => rows.push(row(&body)),
                 b'd' => rows.push(copied(&String::from_utf8_lossy(&body))),
-                b'E' => refused = Some(refusal(&body)),
+                b'C' => self.tag = String::from_utf8_lossy(&body).trim_end_matches('\0').to_owned(),
+                b'N' => self.notices += &field(&body, b'M'),
+                b'E' => refused = Some(ClientError::Refused { state: field(&body, b'C'), message: field(&body, b'M') }),
                 b'Z' => return refused.map_or(Ok(rows), Err),
                 _ => {}
             }
@@ -171,11 +179,9 @@ fn copied(line: &str) -> Vec<Option<String>> {
     line.trim_end_matches('\n').split('\t').map(|value| Some(value.to_owned())).collect()
 }
 
-fn refusal(body: &[u8]) -> ClientError {
-    let field = |wanted: u8| {
-        let mut fields = body.split(|byte| *byte == 0);
-        let found = fields.find_map(|field| field.split_first().filter(|(code, _)| **code == wanted));
-        found.map_or_else(String::new, |(_, value)| String::from_utf8_lossy(value).into_owned())
-    };
-    ClientError::Refused { state: field(b'C'), message: field(b'M') }
+/// Returns a field of an error or a notice.
+fn field(body: &[u8], wanted: u8) -> String {
+    let mut fields = body.split(|byte| *byte == 0);
+    let found = fields.find_map(|field| field.split_first().filter(|(code, _)| **code == wanted));
+    found.map_or_else(String::new, |(_, value)| String::from_utf8_lossy(value).into_owned())
 }

@@ -90,13 +90,17 @@ fn bugs(only: &[&str]) -> ExitCode {
     /// A bug counts as undetected after this many seeds.
     const SEEDS_MAX: u64 = 10_000;
     /// The bugs that seeds must find. The scripted scenarios of `tests/it/bugs.rs` detect the others.
-    const SEARCHED: [Fault; 6] = [
+    const SEARCHED: [Fault; 10] = [
         Fault::CountBeforeAllPromise,
         Fault::MoveUnderWriters,
         Fault::MoveWithoutChanges,
         Fault::DropParticipant,
         Fault::LeaseWithoutQuorum,
         Fault::RestartForgetsLocks,
+        Fault::ReplayIgnoresRowCount,
+        Fault::ReplayIgnoresNotice,
+        Fault::ReplayKeepsSetting,
+        Fault::ReplayReusesValue,
     ];
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let mut escaped = false;

@@ -161,6 +161,15 @@ impl Swarm {
 
     /// Draws the configuration of a run.
     pub fn draw(rng: &mut SimRng) -> Self {
+        let mut swarm = Self::draw_deployment(rng);
+        if swarm.clients > 1 && rng.percent(30) {
+            swarm.workloads.push((Workload::Tally, rng.choose(&[10, 50])));
+        }
+        swarm
+    }
+
+    /// Draws the replica sets and cores, with the workloads and faults that apply to them.
+    fn draw_deployment(rng: &mut SimRng) -> Self {
         let mut swarm = Self::draw_unreplicated(rng);
         // Most runs are short and poll less often, because an election takes seconds of simulated time.
         if rng.percent(85) {

@@ -58,12 +58,18 @@ impl Marks {
         self.known.borrow().clone()
     }
 
+    /// Returns the commit timestamp of a mark.
+    pub(super) fn timestamp(&self, mark: i64) -> Option<u64> {
+        self.timestamps.borrow().get(&mark).copied()
+    }
+
     /// Explains why a backup with these rows lacks a known transaction, or has only a part of one.
     pub(crate) fn backup_anomaly(&self, restored: &[i64], known: &BTreeSet<i64>) -> Option<String> {
         restored.iter().chain(known).find_map(|mark| {
             let written = self.rows.borrow().keys().filter(|row| **row / ROWS_MAX == *mark).count();
             let found = restored.iter().filter(|other| *other == mark).count();
-            (found != written).then(|| format!("a backup has {found} of the {written} rows of mark {mark}"))
+            // The marks of `Tally` have no rows here.
+            (written > 0 && found != written).then(|| format!("a backup has {found} of the {written} rows of mark {mark}"))
         })
     }
 

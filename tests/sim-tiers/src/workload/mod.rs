@@ -11,6 +11,7 @@ mod migrate;
 mod order;
 mod people;
 pub mod probes;
+mod tally;
 mod tickets;
 mod travel;
 
@@ -59,6 +60,8 @@ pub enum Workload {
     Migrate,
     /// Reads the changes of `Bank` from a replication slot.
     Consume,
+    /// Transactions that are often replayed.
+    Tally,
 }
 
 /// The history that clients have observed.
@@ -80,6 +83,8 @@ pub struct Ledger {
     pub marks: marks::Marks,
     /// The state of `Consume`.
     consumer: RefCell<consume::Consumer>,
+    /// The history of `Tally`.
+    tallies: tally::Tallies,
 }
 
 /// The name suffix and initial placement of a workload's tables.
@@ -116,6 +121,7 @@ impl Workload {
             Self::Hearsay => hearsay::prepare(txn).await,
             Self::Marks => marks::prepare(txn).await,
             Self::Consume => consume::prepare(txn).await,
+            Self::Tally => tally::prepare(txn).await,
             Self::Local | Self::Travel | Self::Migrate => Some(()),
         }
     }
@@ -132,6 +138,7 @@ impl Workload {
             Self::Hearsay => hearsay::step(txn, rng).await,
             Self::Marks => marks::step(txn, rng).await,
             Self::Consume => consume::step(txn, rng).await,
+            Self::Tally => tally::step(txn, rng).await,
             Self::Local => local::step(txn, rng).await,
             Self::Travel => travel::step(txn, rng).await,
             Self::Migrate => migrate::step(txn, rng).await,
@@ -150,6 +157,7 @@ impl Workload {
             Self::Hearsay => hearsay::check(txn).await,
             Self::Marks => marks::check(txn).await,
             Self::Consume => consume::check(txn).await,
+            Self::Tally => tally::check(txn).await,
             Self::Local | Self::Travel => Some(()),
             Self::Migrate => migrate::check(txn).await,
         }
@@ -168,7 +176,7 @@ impl Workload {
             Self::Order => named(&[("step", "n"), ("step_home", "n")]),
             Self::Tickets => named(&[("ticket", "holder"), ("token", "holder"), ("stub", "holder")]),
             Self::Hearsay => everywhere("word", "heard"),
-            Self::Marks | Self::Local | Self::Travel | Self::Migrate | Self::Consume => Vec::new(),
+            Self::Marks | Self::Local | Self::Travel | Self::Migrate | Self::Consume | Self::Tally => Vec::new(),
         }
     }
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use cairn_base::fault::{Fault, switch};
 
-use crate::{bucket_moves, commit_rules, leases, migration, snapshot_rules, stalled};
+use crate::{bucket_moves, commit_rules, leases, migration, replay, snapshot_rules, stalled};
 
 /// Runs the program, because a bug is switched on for a whole process.
 fn assert_detected(bugs: &[&str]) {
@@ -214,4 +214,25 @@ fn early_clock_answer_is_detected() {
 fn missing_ceiling_is_detected() {
     let scenario = snapshot_rules::restarted_shard_commits_above_the_snapshots_that_it_has_served;
     assert_scenario_detects(Fault::NoCeiling, scenario, "out of order");
+}
+
+#[test]
+fn ignored_row_count_is_detected() {
+    assert_scenario_detects(Fault::ReplayIgnoresRowCount, replay::changed_row_count_fails, "changed answer");
+}
+
+#[test]
+fn ignored_notice_is_detected() {
+    assert_scenario_detects(Fault::ReplayIgnoresNotice, replay::changed_notice_fails, "changed answer");
+}
+
+#[test]
+fn kept_setting_is_detected() {
+    let scenario = replay::statement_has_the_settings_of_its_first_execution;
+    assert_scenario_detects(Fault::ReplayKeepsSetting, scenario, "later setting");
+}
+
+#[test]
+fn value_that_is_used_twice_is_detected() {
+    assert_scenario_detects(Fault::ReplayReusesValue, replay::logged_value_is_used_once, "used twice");
 }

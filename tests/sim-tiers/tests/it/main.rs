@@ -16,6 +16,7 @@ mod migration;
 mod moving_statement;
 mod released_writes;
 mod replaced;
+mod replay;
 mod seeds;
 mod sick_machines;
 mod size;
