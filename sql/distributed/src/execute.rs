@@ -29,7 +29,7 @@ use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 use crate::constraints::cross_shard;
 use crate::dml::{by_coordinator, global_tables, insert, interleaved};
 use crate::participant::connection::ExecutionMode;
-use crate::participant::session_context;
+use crate::participant::{pool, session_context};
 use crate::platform::needs_shards;
 use crate::query::local_route::local_route;
 use crate::query::results::{self, RemoteResult};
@@ -98,6 +98,7 @@ async fn run_uncompiled(
     client: &mut impl Client,
 ) -> Result<Result<Completed, Rc<Prepared>>, Failure> {
     let alone = options.alone && !backend.in_block();
+    let is_whole = alone && pool::has_no_local_work(&backend.state);
     if matches!(prepared.statement(), Some(Statement::Ddl(_))) {
         return Ok(Err(propagate::fetch_rows_for_ddl(backend, prepared, params, alone, deadline).await?));
     }
@@ -140,7 +141,7 @@ async fn run_uncompiled(
     backend.remote_state.get_mut().relocating_table = table_with_key_update(statement);
     let runs_others = prepared.calls_procedures() || modify::fires_triggers(backend, &prepared);
     backend.remote_state.get_mut().is_autocommit =
-        alone && !runs_others && !cross_shard::affects_cross_shard_constraints(backend, &prepared);
+        is_whole && !runs_others && !cross_shard::affects_cross_shard_constraints(backend, &prepared);
     if prepared.is_shippable.get() != Some(&false)
         && let StatementLocation::Remote(location) = locality::locate_statement(backend, &prepared)
         && let Some(mut statement) = prepared.statement().cloned()

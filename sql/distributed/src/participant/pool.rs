@@ -537,6 +537,12 @@ fn enlist_participant(backend: &mut Backend, participant: &mut Participant, newe
     Ok(())
 }
 
+/// Returns whether the coordinator has no part of its own in the transaction. The last statement of a pipeline can
+/// follow others that have used undistributed tables, and must not commit without them.
+pub(crate) fn has_no_local_work(transaction: &TransactionState) -> bool {
+    transaction.active_ref().is_none_or(|active| !(active.txn.has_writes() || active.txn.has_reads()))
+}
+
 /// Returns whether the current transaction has been READ ONLY since its first statement.
 pub(crate) fn is_always_read_only(state: &DistributedState, transaction: &TransactionState) -> bool {
     !state.began_writable && transaction.active_ref().is_some_and(|active| active.access == Access::ReadOnly)

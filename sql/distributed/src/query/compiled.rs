@@ -27,7 +27,7 @@ use crate::dml::by_coordinator::has_coordinated_actions;
 use crate::dml::insert;
 use crate::participant::connection::ExecutionMode;
 use crate::participant::local::LONG_TEXT_BYTES;
-use crate::participant::session_context;
+use crate::participant::{pool, session_context};
 use crate::query::local_route::local_target;
 use crate::query::shard_statement::{Execution, ShardStatement};
 use crate::query::{replicas, routing};
@@ -97,7 +97,7 @@ pub(crate) async fn run_compiled(
     // The catalog shard logs its sequence values only at the end of the statement.
     let is_whole = options.alone && !backend.in_block() && matches!(*compiled, Compiled::Unchanged(_));
     let state = backend.remote_state.get_mut();
-    state.is_autocommit = is_whole;
+    state.is_autocommit = is_whole && pool::has_no_local_work(&backend.state);
     let mode = if is_plain_read(prepared) { ExecutionMode::Autocommit } else { ExecutionMode::Incremental };
     let alone = state.can_commit_alone().then_some(mode);
     if alone.is_some() && prepared.query().is_none() && !backend.core.is_coordinator() {

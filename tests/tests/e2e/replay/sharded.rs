@@ -64,6 +64,7 @@ impl Fixture {
         self.only_a_changed_answer_fails();
         self.a_statement_continues_after_its_conflict();
         self.an_implicit_transaction_is_replayed_at_sync();
+        self.the_last_statement_of_a_pipeline_does_not_commit_alone();
         self.stored_values_are_those_that_were_shown();
         self.explicit_locks_are_not_released();
         self.the_session_is_rewound_after_a_handover();
@@ -153,6 +154,22 @@ impl Fixture {
         self.client.write(&sync()).expect("sent");
         assert_eq!(self.client.read_to_ready().expect("answered").iter().find(|it| it.kind == b'E').map(drop), None);
         assert_eq!(self.take_log(), "a");
+    }
+
+    fn the_last_statement_of_a_pipeline_does_not_commit_alone(&mut self) {
+        let run = |text| [parse(text), bind(), execute(0)].concat();
+        for first in [
+            "select n from plain where id = 1",
+            "update plain set n = 0 where id = 2 returning (select sum(n) from plain)",
+        ] {
+            self.other.ok("update t set n = 0");
+            self.client.write(&[run(first), frame(b'H', &[])].concat()).expect("sent");
+            while self.client.read().expect("a message").kind != b'C' {}
+            self.other.ok("update plain set n = n + 1 where id = 1");
+            self.client.write(&[run("update t set n = 1 where id = 1"), sync()].concat()).expect("sent");
+            assert_eq!(self.client.outcome(), "40001", "{first}");
+            assert_eq!(self.other.ok("select sum(n) from t").value(), "0", "{first}");
+        }
     }
 
     fn stored_values_are_those_that_were_shown(&mut self) {
