@@ -10,10 +10,11 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 const SCHEMA: &str = "
-    create table author (id int primary key, name text, score int not null);
-    create table post (id int primary key, author int references author on delete cascade, likes int) using vinyl;
+    create table author (id int primary key, name text, score int not null) $where;
+    create table post (id int primary key, author int references author on delete cascade, likes int)
+        using vinyl $where;
     create index on post (author);
-    create table event (id int primary key, what text);
+    create table event (id int primary key, what text) $where;
     create table ticket (n int);
     insert into ticket values (0)";
 
@@ -255,6 +256,14 @@ fn interleaved_transactions_fail_only_for_a_changed_answer() {
 }
 
 #[test]
+fn coordinators_replay_interleaved_transactions() {
+    let mut needless = interleave(&mut Servers::start(&MIXED, true), (seed(), 100), &[]);
+    // A replay would release a row lock on a shard.
+    needless.retain(|steps| !steps.iter().any(|text| text.ends_with("for update")));
+    assert_eq!(needless.first(), None);
+}
+
+#[test]
 fn filters_alone_keep_commit_order_and_avoid_most_needless_failures() {
     let (mut servers, run) = (Servers::start(&FILTERED, false), (seed(), 250));
     let ranges = interleave(&mut servers, run, &["replay_transactions = off", "validate_filters = off"]).len();
@@ -270,8 +279,17 @@ fn filters_alone_keep_commit_order_on_shards() {
 
 #[test]
 fn transactions_that_wait_for_each_other_run_in_commit_order() {
-    let (mut random, mut servers) = (StdRng::seed_from_u64(seed()), Servers::start(&MIXED, false));
-    for round in 0..number("CAIRN_ROUNDS", 100) {
+    run_concurrently(Servers::start(&MIXED, false), 100);
+}
+
+#[test]
+fn transactions_that_wait_for_each_other_on_shards_run_in_commit_order() {
+    run_concurrently(Servers::start(&MIXED, true), 25);
+}
+
+fn run_concurrently(mut servers: Servers, rounds: u64) {
+    let mut random = StdRng::seed_from_u64(seed());
+    for round in 0..number("CAIRN_ROUNDS", rounds) {
         servers.reset();
         let mut transactions = [0, 1, 2].map(|at| Transaction::random(&mut random, &STATEMENTS, (at, "")));
         let run = |client: &mut Client, transaction: &mut Transaction| {
