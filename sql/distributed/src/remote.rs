@@ -104,6 +104,7 @@ impl Remote for Distributed {
 
     fn on_failed_replay(&self, backend: &mut Backend) {
         backend.remote_state.get_mut().lost_participant = true;
+        backend.remote_state.get().query_snapshot.record_failure();
     }
 
     fn on_rollback_to(&self, backend: &mut Backend, position: usize, savepoint: &Savepoint) {

@@ -8,8 +8,11 @@
 //! A write may advance its shard alone, so it discards the time. The commit then validates all reads, and only a query
 //! that reads several shards by itself chooses a new time.
 //!
-//! A replay knows which shards the queries will need, and chooses one time for all of them at its first query.
+//! A replay knows which shards the queries will need, and chooses one time for all of them at its first query. If an
+//! answer has changed all the same, so do the next blocks that begin with that query.
 
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -30,6 +33,16 @@ use crate::transaction::move_cursors::changes_or_locks;
 use crate::transaction::snapshot::{choose_statement_time, sets_in_use, uses_catalog_shard};
 use crate::transaction::snapshot_time::{SnapshotTime, is_one_process, leads_catalog_shard};
 
+/// How many blocks use the [`LaterShards`] of one failure. Each may pay for a clock round that it does not need.
+const HINTED_BLOCKS_MAX: u32 = 1_000;
+
+/// The shards that a block has needed after its first query, when it was too late. The query's plan stores this.
+#[derive(Default)]
+struct LaterShards {
+    shards: RefCell<Vec<Arc<str>>>,
+    blocks_left: Cell<u32>,
+}
+
 /// The time at which a transaction's queries read.
 #[derive(Default)]
 pub(crate) struct QuerySnapshot {
@@ -44,8 +57,9 @@ pub(crate) struct QuerySnapshot {
     has_written: bool,
     /// The shards for which the transaction has last chosen a time.
     shards: Vec<Arc<str>>,
-    /// Whether that was in a previous execution.
-    is_replay: bool,
+    /// Whether they come from an earlier execution or block instead, and the next time must cover them.
+    is_predicted: bool,
+    first_query: Option<Rc<LaterShards>>,
 }
 
 /// A running statement that reads at the [`QuerySnapshot`].
@@ -57,7 +71,25 @@ pub(crate) struct SerializableQuery {
 impl QuerySnapshot {
     /// Returns the state with which a replay of the transaction begins.
     pub(crate) fn into_replay(self) -> Self {
-        Self { is_replay: !self.shards.is_empty(), shards: self.shards, ..Self::default() }
+        let first_query = self.first_query.filter(|_| !self.has_written);
+        Self { is_predicted: !self.shards.is_empty(), shards: self.shards, first_query, ..Self::default() }
+    }
+
+    /// Records that the replay of a transaction has failed. If it has only read, the next ones can avoid that.
+    pub(crate) fn record_failure(&self) {
+        if let Some(later) = &self.first_query {
+            later.shards.replace(self.shards.clone());
+            later.blocks_left.set(HINTED_BLOCKS_MAX);
+        }
+    }
+
+    fn begin_first_query(&mut self, prepared: &Prepared) {
+        let later = self.first_query.insert(prepared.attachment(LaterShards::default));
+        if let Some(left) = later.blocks_left.get().checked_sub(1) {
+            later.blocks_left.set(left);
+            self.shards.extend_from_slice(&later.shards.borrow());
+            self.is_predicted = !self.shards.is_empty();
+        }
     }
 
     /// Records that the transaction is about to change or lock rows.
@@ -146,12 +178,15 @@ pub(crate) async fn begin_statement(
         own.begin_write();
         return Ok(());
     }
+    if own.first_query.is_none() && !(own.has_written || prepared.tables().is_empty()) {
+        own.begin_first_query(prepared);
+    }
     // A plain query says this when it is routed.
     state.only_reads |= utility.is_some();
     let mut rewrites = prepared.tables().iter().filter_map(|used| Some(catalog.table(used.table)?.rewritten_at));
     own.time.take_if(|time| rewrites.any(|at| at != Timestamp::MAX && time.at < at));
     state.serializable_query = Some(SerializableQuery { uses_catalog_shard: is_local });
-    let has_shards = state.has_participants() || state.query_snapshot.is_replay;
+    let has_shards = state.has_participants() || state.query_snapshot.is_predicted;
     if is_local && has_shards { Box::pin(before_read(backend, &[], deadline)).await } else { Ok(()) }
 }
 
@@ -179,7 +214,7 @@ pub(crate) fn is_needed(backend: &Backend, shards: &[Arc<str>]) -> bool {
         None => enlisted.clone().any(|part| part.replica_set == *shard),
     };
     let counts_catalog_shard = query.uses_catalog_shard || own.uses_catalog_shard && !own.has_written;
-    (shards.len() + earlier + usize::from(counts_catalog_shard) > 1 || own.is_replay && !own.has_written)
+    (shards.len() + earlier + usize::from(counts_catalog_shard) > 1 || own.is_predicted && !own.has_written)
         && !(shards.iter().all(is_covered) && reads_at_one_time(backend, enlisted.clone()))
         // During a rolling upgrade, only the commit validates the reads.
         && enlisted.all(|part| part.remote.supports(Feature::ADVANCING_SNAPSHOTS))
@@ -212,7 +247,7 @@ async fn advance(backend: &mut Backend, shards: &[Arc<str>], deadline: Option<In
     let enlisted = state.participants.iter().filter(|part| part.is_enlisted);
     let enlisted = Vec::from_iter(enlisted.map(|part| part.replica_set.clone()));
     let mut wanted = [shards, &enlisted].concat();
-    if std::mem::take(&mut state.query_snapshot.is_replay) {
+    if std::mem::take(&mut state.query_snapshot.is_predicted) {
         wanted.append(&mut state.query_snapshot.shards);
     }
     // Further shards cost nothing here. Between processes, a query must not depend on a shard that it does not use.
@@ -222,7 +257,12 @@ async fn advance(backend: &mut Backend, shards: &[Arc<str>], deadline: Option<In
     wanted.sort_unstable();
     wanted.dedup();
     backend.remote_state.get_mut().query_snapshot.shards.clone_from(&wanted);
-    let time = choose_statement_time(backend, &wanted, deadline).await?;
+    let time = choose_statement_time(backend, &wanted, deadline).await;
+    // Later blocks must not depend on a predicted shard that is unreachable.
+    if let (Err(_), Some(later)) = (&time, &backend.remote_state.get().query_snapshot.first_query) {
+        later.blocks_left.set(0);
+    }
+    let time = time?;
     if leads_catalog_shard(&core) {
         // Later reads must see at least the local commits that this snapshot sees.
         core.suspend_readers_until(core.with_shard(|shard| shard.newest_index()));

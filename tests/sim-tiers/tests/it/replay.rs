@@ -107,3 +107,18 @@ fn block_that_sums_two_tables_finishes_beside_a_writer() {
         assert!(other.receive(run).is_ok());
     });
 }
+
+#[test]
+fn only_the_first_block_fails_when_its_first_sum_changes() {
+    scenario(&[], |run, mut client, mut other| {
+        client.ok(run, "commit");
+        let counts = [(); 3].map(|()| {
+            client.ok(run, "begin; select sum(n) from t");
+            other.ok(run, &format!("{CONFLICT}; {WRITE}"));
+            let count = client.ask(run, "select count(*) from log");
+            client.ok(run, "commit");
+            count
+        });
+        assert_eq!(counts, [Err("40001".to_owned()), Ok("1".to_owned()), Ok("2".to_owned())]);
+    });
+}

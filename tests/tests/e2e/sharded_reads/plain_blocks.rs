@@ -119,6 +119,7 @@ fn a_block_that_reaches_another_shard_validates_its_earlier_reads() {
     let cluster = Cluster::with_coordinators(1, 2);
     let (mut block, mut other) = (cluster.connect(0), cluster.connect(0));
     create_bank(&mut other, "hot");
+    block.ok("set cairn.replay_transactions = off");
     let transfer = "update account set balance = balance + 1 where id = 1; update vault set balance = balance - 1";
     for first in ["select balance from account where id = 1", "select balance from vault"] {
         for second in [TOTAL, "copy account to stdout", "declare c cursor for table account"] {
