@@ -294,7 +294,7 @@ pub(crate) async fn end_implicit_transaction(backend: &mut Backend, client: &mut
                 replay::prepare_commit(backend, ClientRef::new(client)).await?;
             }
             match backend.core.has_remote_tiers() {
-                true => replay::commit_implicit::<OnOwnShard>(backend, ClientRef::new(client)).await,
+                true => replay::commit_implicit::<OnOwnShard>(backend, client).await,
                 false => Ok(control::commit_transaction(backend, client).await?),
             }
         }

@@ -288,7 +288,7 @@ pub(crate) async fn commit_implicit(backend: &mut Backend, client: &mut impl Cli
     {
         return Err(Failure::Move);
     }
-    replay::commit_implicit::<OnCoordinator>(backend, ClientRef::new(client)).await
+    replay::commit_implicit::<OnCoordinator>(backend, client).await
 }
 
 fn too_late_error() -> SqlError {

@@ -146,14 +146,16 @@ impl Fixture {
 
     fn an_implicit_transaction_is_replayed_at_sync(&mut self) {
         let run = |text| [parse(text), bind(), execute(0)].concat();
-        self.client.write(&[run(HARMLESS), run(WRITE), frame(b'H', &[])].concat()).expect("sent");
-        for _ in 0..2 {
-            while self.client.read().expect("a message").kind != b'C' {}
+        for last in [Vec::new(), run("select sum(n) from t"), run("prepare p as select 1")] {
+            self.client.write(&[run(HARMLESS), run(WRITE), frame(b'H', &[])].concat()).expect("sent");
+            for _ in 0..2 {
+                while self.client.read().expect("a message").kind != b'C' {}
+            }
+            self.other.ok("update t set n = n + 1");
+            self.client.write(&[last, sync()].concat()).expect("sent");
+            assert_eq!(self.client.outcome(), "ok");
+            assert_eq!(self.take_log(), "a");
         }
-        self.other.ok("update t set n = n + 1");
-        self.client.write(&sync()).expect("sent");
-        assert_eq!(self.client.read_to_ready().expect("answered").iter().find(|it| it.kind == b'E').map(drop), None);
-        assert_eq!(self.take_log(), "a");
     }
 
     fn the_last_statement_of_a_pipeline_does_not_commit_alone(&mut self) {

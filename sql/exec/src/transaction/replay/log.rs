@@ -164,7 +164,7 @@ impl ReplayLog {
 }
 
 /// Returns whether a replay leaves the effect of this statement in place.
-fn survives_rewind(utility: &Utility) -> bool {
+pub(super) fn survives_rewind(utility: &Utility) -> bool {
     use Utility::{Begin, Deallocate, Prepare, SetTransaction};
     matches!(utility, Begin { .. } | SetTransaction(_) | Prepare { .. } | Deallocate(_))
 }

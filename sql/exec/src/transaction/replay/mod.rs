@@ -29,7 +29,7 @@ use cairn_txn::{Conflict, Rerun, TxnError};
 use self::answer::{Answer, Output, Recorder};
 pub(crate) use self::log::ReplayLog;
 pub use self::log::{begin_entry, cancel_entry, check_statement};
-use self::log::{begin_execution, end_execution, forbid_because};
+use self::log::{begin_execution, end_execution, forbid_because, survives_rewind};
 pub use self::moving::MovingLog;
 use self::repeat::Replays;
 use self::restart::RestartPoint;
@@ -157,6 +157,14 @@ async fn execute<E: Execute>(
     (done, values, conflict)
 }
 
+/// Returns whether the statement is the last of an implicit transaction, and can run again after a rewind.
+#[inline]
+fn is_repeatable_end(backend: &Backend, statement: &StatementContext<'_>) -> bool {
+    statement.options.alone
+        && matches!(backend.state, TransactionState::Implicit(_))
+        && !statement.prepared.utility().is_some_and(survives_rewind)
+}
+
 /// Returns whether the statement has ended an implicit transaction that only its participants can validate. It then
 /// commits at once, while its answer can still be replaced.
 fn is_validated_by_commit(
@@ -164,8 +172,8 @@ fn is_validated_by_commit(
     statement: &StatementContext<'_>,
     done: &Result<Completed, Failure>,
 ) -> bool {
-    statement.options.alone
-        && matches!((done, &backend.state), (Ok(Completed::Tag(_)), TransactionState::Implicit(_)))
+    matches!(done, Ok(Completed::Tag(_)))
+        && is_repeatable_end(backend, statement)
         && backend.remote.has_participants(backend)
         && !has_deferred_triggers(backend)
         && !fails_validation(backend)
@@ -225,7 +233,7 @@ fn find_conflict(
     done: &Result<Completed, Failure>,
 ) -> Option<SqlError> {
     match done {
-        Ok(Completed::Tag(_)) if statement.options.alone && matches!(backend.state, TransactionState::Implicit(_)) => {
+        Ok(Completed::Tag(_)) if is_repeatable_end(backend, statement) => {
             fails_validation(backend).then(validation_error)
         }
         Err(Failure::Sql(error)) if is_conflict(error) => {

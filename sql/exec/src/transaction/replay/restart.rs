@@ -6,6 +6,7 @@
 use std::cell::OnceCell;
 use std::time::Instant;
 
+use cairn_base::LogIndex;
 use cairn_sql_types::SqlError;
 
 use super::answer::{Output, Recorder};
@@ -30,6 +31,8 @@ pub(super) struct RestartPoint {
     /// The value of `now()`.
     began: i64,
     timer: OnceCell<Instant>,
+    /// The reservation of the logged sequence values.
+    durable_index: LogIndex,
 }
 
 impl RestartPoint {
@@ -45,8 +48,9 @@ impl RestartPoint {
         }
         let (active, began) = (backend.state.active_ref()?, backend.settings.decoded().eval.transaction_start);
         let (modes, chained, timer) = (active.characteristics(), active.chained, active.timer.clone());
+        let (is_block, durable_index) = (backend.in_block(), active.durable_index);
         backend.transaction.replay.outlives_transaction = true;
-        Some(Self { modes, is_block: backend.in_block(), chained, began, timer })
+        Some(Self { modes, is_block, chained, began, timer, durable_index })
     }
 
     /// Must follow the commit. If `failure` is a conflict, begins the transaction again and returns it. The caller then
@@ -70,7 +74,7 @@ impl RestartPoint {
         conflicts::begin_replay(backend, conflict);
         backend.transaction.conflicts.expect_restart();
         let mut active = begin_with(backend, self.modes)?;
-        (active.chained, active.timer) = (self.chained, self.timer);
+        (active.chained, active.timer, active.durable_index) = (self.chained, self.timer, self.durable_index);
         backend.settings.eval_mut().transaction_start = self.began;
         backend.activity.transaction_began.set(self.began);
         backend.state =
@@ -81,8 +85,16 @@ impl RestartPoint {
 }
 
 /// Commits the implicit transaction of a database with shards, and replays it after a conflict.
+#[inline]
+pub async fn commit_implicit<E: Execute>(backend: &mut Backend, client: &mut impl Client) -> Result<(), Failure> {
+    match can_replay(backend) {
+        true => commit_with_replays::<E>(backend, ClientRef::new(client)).await,
+        false => E::commit(backend, client).await,
+    }
+}
+
 #[inline(never)]
-pub fn commit_implicit<'a, E: Execute>(
+fn commit_with_replays<'a, E: Execute>(
     backend: &'a mut Backend,
     mut client: ClientRef<'a>,
 ) -> BoxFuture<'a, Result<(), Failure>> {
