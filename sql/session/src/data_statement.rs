@@ -144,7 +144,9 @@ async fn take_snapshot(
     }
     if !backend.core.site().can_write() {
         follower_reads::begin_statement(backend, &prepared, options.alone, deadline).await?;
-        prepared = revalidate::rebind_if_stale(backend, prepared).await?;
+        if !revalidate::is_plan_current(backend, &prepared) {
+            prepared = follower_reads::rebind(backend, prepared, deadline).await?;
+        }
     } else if scope == Scope::Shared || !execute::runs_on_one_shard(backend, &prepared, params) {
         // A distributed snapshot cannot advance, so every lock that may wait comes before it.
         if scope != Scope::UnlockedRead {

@@ -32,6 +32,11 @@ impl Session {
         self.running = run.wait_for(async move { Some(tokio::task::spawn_local(ask)) }).flatten();
     }
 
+    /// Returns whether the last command has not ended yet.
+    pub fn is_busy(&self) -> bool {
+        self.running.as_ref().is_some_and(|running| !running.is_finished())
+    }
+
     /// Waits for the rows of the last command, on one line, or for its SQLSTATE.
     pub fn receive(&mut self, run: &mut Run) -> Result<String, String> {
         self.result(run).map_err(|error| error.state().to_owned())

@@ -6,13 +6,16 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
+use cairn_base::fault;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::core::Core;
 use cairn_sql_exec::execute::locality::rows_moved_error;
-use cairn_sql_exec::failure::serialization_failure;
+use cairn_sql_exec::failure::{Failure, serialization_failure};
 use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_exec::plan::revalidate::rebind_if_stale;
 use cairn_sql_exec::time_travel::shards::{complete_on_follower, followed_changes};
+use cairn_sql_exec::transaction::locks::lock_statement_tables;
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::Timestamp;
 
@@ -25,8 +28,8 @@ use crate::transaction::snapshot::{register_snapshot, sets_in_use};
 use crate::transaction::snapshot_placement::DistributedSnapshot;
 use crate::transaction::snapshot_time::Scope;
 
-/// Gives a statement on a follower its snapshot. The caller must bind it again if the placement has changed. `alone`
-/// means that no other statement follows in the same implicit transaction.
+/// Gives a statement on a follower its snapshot. The caller must [`rebind`] it, or fail, if its plan is no longer
+/// current. `alone` means that no other statement follows in the same implicit transaction.
 pub async fn begin_statement(
     backend: &mut Backend,
     prepared: &Prepared,
@@ -69,6 +72,35 @@ fn begin_statement_future<'a>(
     })
 }
 
+/// Binds a statement again if [`begin_statement`] has outdated its plan.
+///
+/// A follower's table locks do not stop replicated DDL, so the catalog may have changed while the statement waited for
+/// its snapshot. A new space or index would be empty at that snapshot. Locking again detects such a change.
+#[doc(hidden)]
+#[inline(never)]
+pub fn rebind(
+    backend: &mut Backend,
+    prepared: Rc<Prepared>,
+    deadline: Option<Instant>,
+) -> BoxFuture<'_, Result<Rc<Prepared>, Failure>> {
+    Box::pin(async move {
+        if fault!(LookAtOldPlaces) {
+            return Ok(rebind_if_stale(backend, prepared).await?);
+        }
+        let before = backend.with_txn(|_, txn| txn.snapshot());
+        let prepared = lock_statement_tables(backend, prepared, deadline).await?;
+        // A lock may advance the local snapshot, but the other shards' snapshots would stay behind.
+        if backend.remote_state.get().snapshot().is_some() && backend.with_txn(|_, txn| txn.snapshot()) != before {
+            return Err(table_changed_error().into());
+        }
+        Ok(prepared)
+    })
+}
+
+pub(super) fn table_changed_error() -> SqlError {
+    serialization_failure("could not serialize access because a table was altered or moved")
+}
+
 /// A follower locks no table on the leaders, so DDL that it has not applied yet may already have reached a shard.
 /// The shard then lacks an object that the statement was bound to, which a retry resolves.
 pub(crate) fn translate_error(core: &Core, error: SqlError) -> SqlError {
@@ -81,8 +113,7 @@ pub(crate) fn translate_error(core: &Core, error: SqlError) -> SqlError {
     if !core.is_read_only || core.is_reader() || !missing.contains(&error.state()) {
         return error;
     }
-    serialization_failure("could not serialize access because a table was altered or moved")
-        .detail(format!("A replica set reports: {}.", error.fields().message))
+    table_changed_error().detail(format!("A replica set reports: {}.", error.fields().message))
 }
 
 async fn take_snapshot(

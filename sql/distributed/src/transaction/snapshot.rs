@@ -22,7 +22,6 @@ use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::schema::{Distribution, Table};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::core::Core;
-use cairn_sql_exec::execute::locality::rows_moved_error;
 use cairn_sql_exec::execute::modify;
 use cairn_sql_exec::execute::statements::is_plain_read;
 use cairn_sql_exec::failure::{Failure, serialization_failure};
@@ -187,8 +186,9 @@ pub async fn begin_distributed_read(
     }
     if !backend.core.site().can_write() {
         Box::pin(follower_reads::begin_statement(backend, prepared, alone, deadline)).await?;
-        let is_stale = backend.accesses_remote_tables(prepared) && !is_plan_current(backend, prepared);
-        return if is_stale { Err(rows_moved_error(prepared).into()) } else { Ok(()) };
+        // The caller cannot bind the statement again. DDL during that wait may have changed local tables too.
+        let is_current = is_plan_current(backend, prepared);
+        return if is_current { Ok(()) } else { Err(follower_reads::table_changed_error().into()) };
     }
     // After a handover, the statement has locked its tables at a newer snapshot. A new table would appear empty.
     if backend.remote_state.get().snapshot_mode == SnapshotMode::HandedOver

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use cairn_base::fault::{Fault, switch};
 
-use crate::{bucket_moves, commit_rules, leases, migration, replay, snapshot_rules, stalled};
+use crate::{bucket_moves, commit_rules, follower_reads, leases, migration, replay, snapshot_rules, stalled};
 
 /// Runs the program, because a bug is switched on for a whole process.
 fn assert_detected(bugs: &[&str]) {
@@ -72,6 +72,12 @@ fn step_under_a_writer_is_detected() {
         bucket_moves::steps_wait_only_for_users_of_moving_buckets,
         "passed a writer",
     );
+}
+
+#[test]
+fn catalog_ahead_of_a_followers_snapshot_is_detected() {
+    let scenario = follower_reads::ddl_during_the_wait_for_a_snapshot_hides_no_row;
+    assert_scenario_detects(Fault::LookAtOldPlaces, scenario, "rows were hidden");
 }
 
 #[test]
