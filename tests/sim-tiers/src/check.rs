@@ -35,10 +35,17 @@ pub async fn all(world: Rc<World>) -> Result<(), ClientError> {
         }
     }
     let mut client = Some(home);
-    for (workload, weight) in &world.swarm.workloads {
-        let txn = TxnContext { world: &world, who: 0, client: &mut client, allowed: "" };
-        if *weight > 0 && workload.check(txn).await.is_none() {
-            world.violate("live", format!("{workload:?} cannot be checked"));
+    for (workload, _) in world.swarm.workloads.iter().filter(|(_, weight)| *weight > 0) {
+        loop {
+            let removed_sets = world.removed_sets.get();
+            if workload.check(TxnContext { world: &world, who: 0, client: &mut client, allowed: "" }).await.is_some() {
+                break;
+            }
+            // The removal of an expelled replica set fails the transactions that have a snapshot there.
+            if world.removed_sets.get() == removed_sets {
+                world.violate("live", format!("{workload:?} cannot be checked"));
+                break;
+            }
         }
     }
     Ok(())

@@ -101,6 +101,7 @@ impl ReplicaSet {
     /// Stops all members permanently.
     pub fn remove(mut self, world: &World, rng: &mut SimRng) {
         world.trace(format_args!("{} is removed", self.name));
+        world.removed_sets.update(|count| count + 1);
         world.net.set_replicated(&self.name, false);
         self.members.iter_mut().for_each(|node| node.crash(world, rng));
         self.members.iter().for_each(|node| world.net.forget(&node.host));

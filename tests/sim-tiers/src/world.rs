@@ -37,6 +37,8 @@ pub struct World {
     pub commits: Cell<u64>,
     /// Number of clients that are waiting for the response to a commit.
     pub committing: Cell<u64>,
+    /// Number of replica sets that were stopped after their expulsion.
+    pub removed_sets: Cell<u64>,
     /// Counts the elections that interrupted a commit. See [`crate::raft::Peers::is_committing`].
     pub elections_during_commits: Count,
     /// The counters of all per-core shards, including those of crashed processes.
@@ -66,6 +68,7 @@ impl World {
             is_over,
             commits,
             committing,
+            removed_sets: Cell::new(0),
             elections_during_commits,
             shard_counters,
             restarts: Count::default(),

@@ -69,7 +69,8 @@ impl Marks {
             let written = self.rows.borrow().keys().filter(|row| **row / ROWS_MAX == *mark).count();
             let found = restored.iter().filter(|other| *other == mark).count();
             // The marks of `Tally` have no rows here.
-            (written > 0 && found != written).then(|| format!("a backup has {found} of the {written} rows of mark {mark}"))
+            (written > 0 && found != written)
+                .then(|| format!("a backup has {found} of the {written} rows of mark {mark}"))
         })
     }
 
