@@ -161,7 +161,8 @@ async fn create_migration_target(
 }
 
 /// Finishes SET TIER for a table that still has rows outside its tier: commits, and waits until the rebalancer has
-/// moved them. The move continues if the client stops waiting.
+/// moved them. The move continues if the client stops waiting. Fails with 55000 if another session changes the table's
+/// tier first.
 pub(crate) async fn wait_for_table_move(
     backend: &mut Backend,
     new: &SetTier,
@@ -194,11 +195,19 @@ pub(crate) async fn wait_for_table_move(
             .table(new.table.oid)
             .map(|table| (table.clusters.clone(), table.spread.clone(), rebalancer.rows_scanned(table)))
     };
+    let other_tier = |backend: &Backend| {
+        let table = backend.catalog().table(new.table.oid).cloned()?;
+        Some(table.tier.as_deref().unwrap_or("default").to_owned()).filter(|tier| *tier != new.tier)
+    };
     let mut stalled_for = Duration::ZERO;
     // Wait only for this table. Other tables may take long, or be blocked by locks.
     let reason = loop {
-        let (before, had_arrived) = (place(backend), !is_outside(backend));
-        if let Ok(ended) = backend.interruptible(deadline, backend.core.timeout(POLL_INTERVAL, &mut moves)).await? {
+        let (before, had_arrived) = (place(backend), !is_outside(backend) && other_tier(backend).is_none());
+        let polled = backend.interruptible(deadline, backend.core.timeout(POLL_INTERVAL, &mut moves)).await?;
+        if let Some(tier) = other_tier(backend).filter(|_| !had_arrived) {
+            return Err(cancelled_move_error(new, &tier).into());
+        }
+        if let Ok(ended) = polled {
             break ended.ok().and_then(Result::err).map(|error| error.fields().message.clone());
         }
         stalled_for = if place(backend) == before { stalled_for + POLL_INTERVAL } else { Duration::ZERO };
@@ -212,6 +221,13 @@ pub(crate) async fn wait_for_table_move(
     }
     backend.ensure_transaction(None)?;
     Ok(backend.begin_statement()?)
+}
+
+/// The statement has committed, so 57014 would be wrong. After 40001 a client would retry, and undo the cancellation.
+fn cancelled_move_error(new: &SetTier, tier: &str) -> SqlError {
+    let message = format!("the move of table \"{}\" to tier \"{}\" was cancelled", new.table.name, new.tier);
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        .detail(format!("Another session has set the table's tier to \"{tier}\"."))
 }
 
 /// Inserts existing rows of a table on the replica sets that own them.

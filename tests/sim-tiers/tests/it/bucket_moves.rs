@@ -338,7 +338,8 @@ fn set_tier_back_cancels_a_move_between_tiers() {
         mover.send(run, "alter table item set tier cold distributed by (id)");
         run_until_percent(run, &mut admin, 30);
         admin.ok(run, "alter table item set tier hot distributed by (id)");
-        mover.receive(run).expect("the first statement stops waiting");
+        assert_eq!(mover.receive(run), Err("55000".to_owned()));
+        assert_eq!(mover.ok(run, "select count(*) from item"), "90");
         let mut admin = until_balanced(run);
         assert_eq!(admin.ok(run, PLACES), before);
         assert_eq!(admin.ok(run, "select count(*), sum(id) from item"), "90,4095");
