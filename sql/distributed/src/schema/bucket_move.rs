@@ -303,7 +303,7 @@ async fn run_round(round: Round<'_>, database: Oid, mut sources: Vec<Source>) ->
     sources.rotate_left(first);
     let outcomes = join_all(sources.iter().take(PARALLEL_STEPS).map(|source| Box::pin(round.run_step(source)))).await;
     let blockers = round.blockers.into_inner();
-    progress::record_blockers(round.core, database, round.tables, |own| blockers.contains(&own.process));
+    progress::record_blockers(round.core, database, round.tables, &blockers);
     let has_progress = outcomes.iter().any(Result::is_ok);
     let worst = outcomes.into_iter().filter_map(Result::err).min_by_key(is_conflict);
     worst.filter(|error| !(has_progress && is_conflict(error))).map_or(Ok(()), |error| Err(error.into()))

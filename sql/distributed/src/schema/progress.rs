@@ -53,6 +53,11 @@ struct Record {
     blockers: Vec<(i32, TxnId)>,
     /// The blockers of the step before that.
     earlier_blockers: Vec<(i32, TxnId)>,
+    /// Sessions of other instances that the last step waited for. The catalog leader does not see their transactions
+    /// end, so they stay until a step ends without waiting for them.
+    remote_blockers: Vec<i32>,
+    /// The running step has recorded its blockers.
+    has_waited: bool,
     /// The consecutive conflicts, since the last one that a transaction of an earlier attempt caused.
     conflicts: u32,
     /// Why the last step failed.
@@ -136,6 +141,9 @@ impl Rebalancer {
             let is_repeated = record.blockers.iter().any(|own| record.earlier_blockers.contains(own) && is_open(*own));
             record.conflicts = if error.is_some() || is_repeated { 0 } else { record.conflicts.wrapping_add(1) };
             record.earlier_blockers.clone_from(&record.blockers);
+            if !std::mem::take(&mut record.has_waited) {
+                record.remote_blockers.clear();
+            }
         });
     }
 
@@ -171,17 +179,17 @@ pub(crate) fn describe_failure(error: &SqlError) -> String {
     format!("{}. {remedy}; the move then continues.", error.fields().message.trim_end_matches('.'))
 }
 
-/// Records the sessions that satisfy a condition as the blockers of these tables.
-pub(crate) fn record_blockers(
-    core: &Core,
-    database: Oid,
-    tables: &[Arc<Table>],
-    blocks: impl Fn(&SessionActivity) -> bool,
-) {
+/// Records these sessions, of any instance, as the blockers of the tables.
+pub(crate) fn record_blockers(core: &Core, database: Oid, tables: &[Arc<Table>], processes: &[i32]) {
     let sessions = core.sessions.all();
-    let blockers = sessions.iter().filter(|session| blocks(session));
+    let remote = Vec::from_iter(processes.iter().copied().filter(|id| sessions.iter().all(|own| own.process != *id)));
+    let blockers = sessions.iter().filter(|session| processes.contains(&session.process));
     let blockers: Vec<_> = blockers.map(|session| (session.process, session.txn.get())).collect();
-    core.remote_state.get().rebalancer.update(database, tables, |record| record.blockers.clone_from(&blockers));
+    core.remote_state.get().rebalancer.update(database, tables, |record| {
+        record.blockers.clone_from(&blockers);
+        record.remote_blockers.clone_from(&remote);
+        record.has_waited = true;
+    });
 }
 
 /// Runs concurrently with a step, and records whose locks it waits for.
@@ -193,7 +201,10 @@ pub(crate) async fn watch_blockers(core: &Core, database: Oid, tables: &[Arc<Tab
         let current = txn.map(|txn| core.with_shard(|shard| shard.blockers(txn))).unwrap_or_default();
         previous.retain(|txn| current.contains(txn));
         if !previous.is_empty() {
-            record_blockers(core, database, tables, |backend| previous.contains(&backend.txn.get()));
+            let sessions = core.sessions.all();
+            let local = sessions.iter().filter(|own| previous.contains(&own.txn.get())).map(|own| own.process);
+            let proxied = previous.iter().filter_map(|txn| core.proxy_lock_owner(*txn));
+            record_blockers(core, database, tables, &Vec::from_iter(local.chain(proxied)));
         }
         previous = current;
     }
@@ -209,8 +220,9 @@ pub(crate) fn table_moves(core: &Core, database: Oid, catalog: &Catalog) -> BTre
         .map(|session| (session.process, session.txn.get()))
         .collect();
     let blockers_of = |table: &Table| -> Vec<i32> {
-        let recorded = records.get(&(database, table.oid)).into_iter().flat_map(|record| &record.blockers);
-        recorded.filter(|blocker| running.contains(*blocker)).map(|(process, _)| *process).collect()
+        let Some(record) = records.get(&(database, table.oid)) else { return Vec::new() };
+        let local = record.blockers.iter().filter(|blocker| running.contains(*blocker)).map(|(process, _)| process);
+        local.chain(&record.remote_blockers).copied().collect()
     };
     // No rows move until every replica set has its replicas of the global tables.
     let global = catalog.tables().filter(|table| table.clusters.is_empty());
@@ -307,7 +319,13 @@ fn describe_blockers(core: &Core, subject: &str, processes: &[i32]) -> Vec<Strin
         )
     };
     let sessions = core.sessions.all();
-    sessions.iter().filter(|session| processes.contains(&session.process)).map(|session| line(session)).collect()
+    let describe = |process: &i32| match sessions.iter().find(|session| session.process == *process) {
+        Some(session) => line(session),
+        None => format!(
+            "{subject} waits for the transaction of process {process} on another instance (view pg_stat_activity)."
+        ),
+    };
+    processes.iter().map(describe).collect()
 }
 
 /// Returns what remains to be done for a table under the current weights.

@@ -240,7 +240,7 @@ pub(crate) async fn wait_for_snapshot_readers(
             return Ok(());
         }
         if core.instant() >= end {
-            progress::record_blockers(core, database, tables, |backend| readers.contains(&backend.process));
+            progress::record_blockers(core, database, tables, &readers);
             let message = format!("read-only transactions still use replica set \"{set}\"");
             return Err(SqlError::new(SqlState::LOCK_NOT_AVAILABLE, message));
         }

@@ -93,6 +93,45 @@ pub(crate) fn steps_wait_only_for_users_of_moving_buckets() {
 }
 
 #[test]
+fn a_blocker_on_another_instance_is_shown() {
+    scripted(swarm(), |run| {
+        let mut admin = Session::open(run, COORDINATOR);
+        admin.ok(run, ITEMS);
+        run.run_for(2 * SECOND);
+        let mut holder = Session::open(run, CLIENTS);
+        let process = holder.ok(run, "select pg_backend_pid()");
+        let assert_blocked = |run: &mut Run, admin: &mut Session, process: &str| {
+            // The samples fall both within the attempts and between them.
+            for _ in 0..8 {
+                run.run_for(1300 * MILLI);
+                let shown = admin.ok(run, "select distinct state, blocking_pids from cairn_share");
+                assert_eq!(shown, format!("blocked,{{{process}}}"));
+            }
+        };
+        // The beginning waits for a table lock, and a round for a cursor.
+        let write = "begin isolation level read committed; update item set n = 2";
+        holder.ok(run, write);
+        run.set_weight("hot/1", 0);
+        assert_blocked(run, &mut admin, &process);
+        holder.ok(run, "commit");
+        run_until_percent(run, &mut admin, 10);
+        assert_eq!(admin.ok(run, "select distinct state, blocking_pids from cairn_share"), "moving,{}");
+        holder.ok(run, write);
+        assert_blocked(run, &mut admin, &process);
+
+        // The end waits for a reader, and no longer for the writer.
+        let mut reader = Session::open(run, CLIENTS);
+        let process = reader.ok(run, "select pg_backend_pid()");
+        reader.ok(run, "begin isolation level repeatable read read only; select count(*) from item");
+        holder.ok(run, "commit");
+        run.run_for(10 * SECOND);
+        assert_blocked(run, &mut admin, &process);
+        reader.ok(run, "commit");
+        until_balanced(run);
+    });
+}
+
+#[test]
 pub(crate) fn older_snapshots_miss_no_moved_row() {
     scripted(swarm(), |run| {
         let mut admin = begin_move(run, ITEMS);

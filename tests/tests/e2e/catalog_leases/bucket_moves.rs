@@ -82,10 +82,13 @@ fn a_cancelled_move_returns_its_rows() {
     assert!(cancel(&cluster, &["warm"]).expect_err("no such tier").contains("tier \"warm\" has no replica sets"));
 
     // Before the move can begin.
-    admin.ok("begin isolation level read committed; lock table account in share mode");
+    let mut holder = cluster.connect_accepted(1);
+    let process = holder.ok("select pg_backend_pid()").value().to_owned();
+    holder.ok("begin; update account set balance = 0 where id = 4000");
     cluster.command(&["weight", "hot/2", "3"]).expect("the replica set exists");
+    cluster.until(&format!("waits for the transaction of process {process} on another instance"));
     assert!(cancel(&cluster, &["hot"]).expect("a move is due").contains("hot/1=1, hot/2=1"));
-    admin.ok("commit");
+    holder.ok("commit");
     until_balanced(&mut admin, "1500;1500");
 
     // Part of the way to a new replica set, with a crash of the catalog leader afterwards.
