@@ -158,7 +158,7 @@ pub(super) async fn advance(backend: &mut Backend, tables: &[Arc<Table>]) -> Res
     let (core, database) = (backend.core.clone(), backend.database.oid);
     let (rebalancer, mut sources) = (&core.remote_state.get().rebalancer, sources_of(spread, &tables[0].clusters));
     let sets = moving_sets(&sources);
-    for table in with_rows(tables).filter(|table| rebalancer.scan(database, table.oid, moving).is_none()) {
+    for table in with_rows(tables).filter(|table| rebalancer.scan(database, table.oid, moving, false).is_none()) {
         let scan = estimate(backend, table, moving, &sources).await?;
         rebalancer.record_scan(database, table.oid, Some(scan));
     }
@@ -216,7 +216,6 @@ pub(super) async fn retreat(backend: &mut Backend, tables: &[Arc<Table>]) -> Res
     let (rebalancer, mut sources) = (&core.remote_state.get().rebalancer, sources_of(spread, &tables[0].clusters));
     // The move may resume, and must then repeat what this step undoes.
     rebalancer.finished_cursors.borrow_mut().retain(|(own, _)| Some(*own) != moving.id());
-    tables.iter().for_each(|table| rebalancer.record_scan(database, table.oid, None));
     let mut positions = vec![Position::Upto(moving.upto.clone()); sources.len()];
     for (source, position) in sources.iter_mut().zip(&mut positions) {
         if let Some(id) = moving.id() {
@@ -225,6 +224,18 @@ pub(super) async fn retreat(backend: &mut Backend, tables: &[Arc<Table>]) -> Res
         if *position == Position::START {
             omit_silent_destinations(&core, source).await;
         }
+    }
+    let started = || sources.iter().zip(&positions).filter(|(_, position)| **position != Position::START);
+    let destinations = BTreeSet::from_iter(started().flat_map(|(source, _)| source.sets[1..].iter().cloned()));
+    let (destinations, furthest) = (Vec::from_iter(destinations), started().map(|(_, position)| position).max());
+    // Counting comes before the lock, so that clients do not wait for it.
+    for table in with_rows(tables).filter(|table| rebalancer.scan(database, table.oid, moving, true).is_none()) {
+        let rows_expected = match furthest {
+            Some(furthest) => count_passed_rows(backend, &on_sets(table, &destinations), furthest).await?,
+            None => 0,
+        };
+        let scan = Scan { position: moving.clone(), is_return: true, rows_scanned: 0, rows_expected };
+        rebalancer.record_scan(database, table.oid, Some(scan));
     }
     lock_tables(backend, tables, &moving_sets(&sources)).await?;
     if let Some(id) = moving.id() {
@@ -237,11 +248,9 @@ pub(super) async fn retreat(backend: &mut Backend, tables: &[Arc<Table>]) -> Res
             }
         }
     }
-    let started = || sources.iter().zip(&positions).filter(|(_, position)| **position != Position::START);
-    let destinations = BTreeSet::from_iter(started().flat_map(|(source, _)| source.sets[1..].iter().cloned()));
-    let position = match started().map(|(_, position)| position).max() {
-        Some(furthest) => return_last_range(backend, tables, &Vec::from_iter(destinations), furthest).await?,
-        None => Position::START,
+    let (position, counts) = match furthest {
+        Some(furthest) => return_last_range(backend, tables, &destinations, furthest).await?,
+        None => (Position::START, Vec::new()),
     };
     let has_ended = position == Position::START;
     if let Some(id) = moving.id() {
@@ -256,6 +265,10 @@ pub(super) async fn retreat(backend: &mut Backend, tables: &[Arc<Table>]) -> Res
         Some(_) => old.clone(),
         None => placement_at(old, &position),
     };
+    match placement(spread).moving {
+        Some(next) => rebalancer.add_scanned(database, tables, &counts, Some(&next)),
+        None => tables.iter().for_each(|table| rebalancer.record_scan(database, table.oid, None)),
+    }
     update_placement(backend, tables, placement, &tables[0].clusters).await
 }
 
@@ -278,7 +291,7 @@ async fn estimate(
 ) -> Result<Scan, Failure> {
     let name = quote_string(&backend.qualified_table_name(table));
     let all = format!("SELECT pg_stat_get_live_tuples({name}::regclass::oid)");
-    let mut scan = Scan { position: moving.clone(), rows_scanned: 0, rows_expected: 0 };
+    let mut scan = Scan { position: moving.clone(), is_return: false, rows_scanned: 0, rows_expected: 0 };
     for source in sources {
         let part = on_sets(table, &source.sets[..1]);
         scan.rows_expected += sum_over_sets(backend, &part, (&all, &[])).await?;
@@ -287,13 +300,18 @@ async fn estimate(
             None => Position::Upto(moving.upto.clone()),
         };
         if position != Position::START {
-            let (filter, values) = passed_rows_filter(&backend.catalog(), table, &position)?;
-            let values = results::encode_values(backend, values.iter().map(|(ty, value)| (*ty, value)))?;
-            let passed = format!("SELECT count(*) FROM {}{filter}", backend.qualified_table_name(table));
-            scan.rows_scanned += sum_over_sets(backend, &part, (&passed, &values)).await?;
+            scan.rows_scanned += count_passed_rows(backend, &part, &position).await?;
         }
     }
     Ok(scan)
+}
+
+/// Counts the rows on a table's replica sets that a position has passed. The position must not be the start.
+async fn count_passed_rows(backend: &mut Backend, table: &Table, position: &Position) -> Result<u64, Failure> {
+    let (filter, values) = passed_rows_filter(&backend.catalog(), table, position)?;
+    let values = results::encode_values(backend, values.iter().map(|(ty, value)| (*ty, value)))?;
+    let passed = format!("SELECT count(*) FROM {}{filter}", backend.qualified_table_name(table));
+    sum_over_sets(backend, table, (&passed, &values)).await
 }
 
 /// Runs one step on several unfinished sources. A conflict fails the round only if no step succeeds.

@@ -69,16 +69,19 @@ struct Record {
 pub(crate) struct Scan {
     /// The position that the counts belong to.
     pub(crate) position: BucketMove,
+    /// The counts are those of a cancelled move's return, which scans the destinations.
+    pub(crate) is_return: bool,
     pub(crate) rows_scanned: u64,
-    /// An estimate from the start of the move.
+    /// An estimate from the start of the move or of its return.
     pub(crate) rows_expected: u64,
 }
 
 impl Rebalancer {
-    /// Returns the counts for a table, unless they belong to another position, as after a failed commit.
-    pub(crate) fn scan(&self, database: Oid, table: Oid, position: &BucketMove) -> Option<Scan> {
+    /// Returns the counts for a table, unless they belong to the other direction, or to another position, as after a
+    /// failed commit.
+    pub(crate) fn scan(&self, database: Oid, table: Oid, position: &BucketMove, is_return: bool) -> Option<Scan> {
         let scan = self.records.borrow().get(&(database, table))?.scan.clone();
-        scan.filter(|scan| scan.position == *position)
+        scan.filter(|scan| scan.position == *position && scan.is_return == is_return)
     }
 
     pub(crate) fn record_scan(&self, database: Oid, table: Oid, scan: Option<Scan>) {
@@ -331,6 +334,11 @@ fn describe_blockers(core: &Core, subject: &str, processes: &[i32]) -> Vec<Strin
 /// Returns what remains to be done for a table under the current weights.
 fn planned_move(table: &Table, tier: &RemoteTier, record: &Record) -> Option<TableMove> {
     let buckets = |sets: &[Arc<str>], sizes: Vec<u16>| -> Vec<_> { sets.iter().cloned().zip(sizes).collect() };
+    let rows = |moving: &BucketMove, is_return: bool| {
+        let scan = record.scan.as_ref()?;
+        (scan.position.shares == moving.shares && scan.is_return == is_return)
+            .then(|| (scan.rows_scanned, scan.rows_expected.max(scan.rows_scanned)))
+    };
     match &table.spread {
         None => {
             let must_move = super::default_shards::is_due(table, tier)
@@ -339,17 +347,15 @@ fn planned_move(table: &Table, tier: &RemoteTier, record: &Record) -> Option<Tab
         }
         Some(spread) if is_cancelled(table, std::slice::from_ref(tier)) => {
             let buckets_wanted = buckets(&table.clusters, spread.shares.sizes(table.clusters.len()));
-            Some(TableMove { has_started: true, buckets_wanted, ..TableMove::default() })
+            let rows = spread.moving.as_ref().and_then(|moving| rows(moving, true));
+            Some(TableMove { has_started: true, buckets_wanted, rows, ..TableMove::default() })
         }
-        Some(BucketPlacement { moving: Some(moving), .. }) => {
-            let scan = record.scan.as_ref().filter(|scan| scan.position.shares == moving.shares);
-            Some(TableMove {
-                has_started: true,
-                buckets_wanted: buckets(&table.clusters, moving.shares.sizes(table.clusters.len())),
-                rows: scan.map(|scan| (scan.rows_scanned, scan.rows_expected.max(scan.rows_scanned))),
-                ..TableMove::default()
-            })
-        }
+        Some(BucketPlacement { moving: Some(moving), .. }) => Some(TableMove {
+            has_started: true,
+            buckets_wanted: buckets(&table.clusters, moving.shares.sizes(table.clusters.len())),
+            rows: rows(moving, false),
+            ..TableMove::default()
+        }),
         Some(spread) => {
             let (sets, shares) = wanted_shares(spread, &table.clusters, tier);
             if shares != spread.shares {

@@ -82,13 +82,14 @@ pub(super) async fn move_next_range(
     Ok((position, counts))
 }
 
-/// Moves the last key range up to `from` back from these destinations. Returns the position before that range.
+/// Moves the last key range up to `from` back from these destinations. Returns the position before that range, and
+/// the number of scanned rows of each table that stores rows.
 pub(super) async fn return_last_range(
     backend: &mut Backend,
     tables: &[Arc<Table>],
     destinations: &[Arc<str>],
     from: &Position,
-) -> Result<Position, Failure> {
+) -> Result<(Position, Vec<u64>), Failure> {
     let ty = tables[0].columns[distribution_columns(&tables[0])[0]].ty.id;
     let upto = if let Position::Upto(key) = from { last_moved(ty, key)? } else { None };
     let mut after: Option<(Vec<u8>, Datum)> = None;
@@ -113,14 +114,16 @@ pub(super) async fn return_last_range(
     if position >= *from {
         return Err(SqlError::internal(format!("the keys of \"{}\" are out of order", tables[0].name)).into());
     }
+    let mut counts = Vec::new();
     for table in with_rows(tables) {
         let old = table.spread.as_ref().map(|own| BucketPlacement::at_rest(own.shares.clone()));
         let (returned, range) =
             (Table { spread: old, ..(**table).clone() }, (after.as_ref().map(|(_, value)| value), upto.as_ref()));
-        let (rows, _) = extract_moving_rows(backend, &returned, destinations, range).await?;
+        let (rows, scanned) = extract_moving_rows(backend, &returned, destinations, range).await?;
         insert_and_verify(backend, &returned, rows).await?;
+        counts.push(scanned);
     }
-    Ok(position)
+    Ok((position, counts))
 }
 
 /// Returns the placement in which all sources of a move are at this position, and which needs no cursors.

@@ -342,6 +342,24 @@ fn older_snapshots_miss_no_returned_row() {
     });
 }
 
+/// Follows the return of a cancelled move to its end.
+fn assert_return_shows_progress(run: &mut Run, admin: &mut Session) {
+    let counts = "select distinct percent, rows_scanned, rows_expected from cairn_share where rows_expected > 0";
+    let mut samples: Vec<Vec<u32>> = Vec::new();
+    for _ in 0..2000 {
+        run.run_for(10 * MILLI);
+        match admin.ok(run, counts).as_str() {
+            "" if samples.is_empty() => {}
+            "" => break,
+            row => samples.push(row.split(',').map(|count| count.parse().expect("a number")).collect()),
+        }
+    }
+    samples.dedup();
+    assert!(samples.len() >= 3 && samples.is_sorted(), "{samples:?}");
+    let (first, last) = (&samples[0], &samples[samples.len() - 1]);
+    assert!(first[0] < 35 && last[0] > 65 && last[1] < last[2] && first[2] == last[2], "{samples:?}");
+}
+
 /// A move that begins during an upgrade has its position in the catalog, and no cursors.
 #[test]
 fn rows_with_any_key_return_with_and_without_cursors() {
@@ -361,6 +379,7 @@ fn rows_with_any_key_return_with_and_without_cursors() {
                 run.set_weight("hot/3", 10);
                 run_until_percent(run, &mut admin, 50);
                 run.cancel_rebalancing();
+                assert_return_shows_progress(run, &mut admin);
                 let mut admin = until_balanced(run);
                 assert_eq!((admin.ok(run, all), admin.ok(run, "table cairn_share")), before, "{columns}");
             });
