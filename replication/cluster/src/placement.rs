@@ -336,7 +336,6 @@ impl PeerListener {
     /// Restores the weights under which the moving rows return.
     pub(crate) async fn cancel_rebalancing(&self, tier: Option<&str>) -> Result<Answer, Refusal> {
         let Some(core) = self.open_core().await else { return Ok(TOO_EARLY) };
-        let tier = tier.map(|name| if name == "default" { cairn_config::DEFAULT_SHARDS } else { name });
         let weights = core.cancel_rebalancing(tier).await.map_err(error_text)?;
         let weights = Vec::from_iter(weights.iter().map(|(set, weight)| format!("{set}={weight}"))).join(", ");
         Ok(Answer::Done(match weights.is_empty() {

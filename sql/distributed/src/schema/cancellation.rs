@@ -39,11 +39,9 @@ pub fn cancel_rebalancing<'a>(
 ) -> BoxFuture<'a, Result<BTreeMap<Arc<str>, u32>, SqlError>> {
     Box::pin(async move {
         let (tiers, mut weights) = (core.remote_tiers(), BTreeMap::new());
-        if let Some(name) = only.filter(|name| tiers.iter().all(|tier| tier.name != *name)) {
-            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("tier \"{name}\" has no replica sets")));
-        }
+        let only = only.map(|name| find_tier(core, &tiers, name)).transpose()?;
         let mut changes: Vec<(Arc<str>, u32)> = Vec::new();
-        for tier in tiers.iter().filter(|tier| only.is_none_or(|name| name == tier.name)) {
+        for tier in tiers.iter().filter(|tier| only.is_none_or(|only| only.name == tier.name)) {
             let Some(table) = rebalancing_table(core, tier) else { continue };
             let old = old_weights(&table, tier)?;
             changes.extend(old.iter().filter(|(set, weight)| tier.weight(set) != *weight).cloned());
@@ -54,6 +52,17 @@ pub fn cancel_rebalancing<'a>(
                 .await?;
         }
         Ok(weights)
+    })
+}
+
+/// Returns the tier that a user means by `name`.
+fn find_tier<'a>(core: &Core, tiers: &'a [RemoteTier], name: &str) -> Result<&'a RemoteTier, SqlError> {
+    let stored = if name == "default" { RemoteTier::DEFAULT_SHARDS } else { name };
+    tiers.iter().find(|tier| tier.name == stored).ok_or_else(|| {
+        match stored == RemoteTier::DEFAULT_SHARDS || name == core.config.tier {
+            true => refusal(&format!("tier \"{name}\" is not sharded")),
+            false => SqlError::new(SqlState::UNDEFINED_OBJECT, format!("tier \"{name}\" has no replica sets")),
+        }
     })
 }
 

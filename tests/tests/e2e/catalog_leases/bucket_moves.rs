@@ -80,6 +80,7 @@ fn a_cancelled_move_returns_its_rows() {
     let cancel = |cluster: &Cluster, tier: &[&str]| cluster.command(&[&["cancel-rebalancing"], tier].concat());
     assert!(cancel(&cluster, &[]).expect("nothing is due").contains("No buckets are moving"));
     assert!(cancel(&cluster, &["warm"]).expect_err("no such tier").contains("tier \"warm\" has no replica sets"));
+    assert!(cancel(&cluster, &["default"]).expect_err("no buckets").contains("tier \"default\" is not sharded"));
 
     // Before the move can begin.
     let mut holder = cluster.connect_accepted(1);
