@@ -25,7 +25,7 @@ help::
 	@echo "  experiment [FILE=mine.toml]   run a workload file on the storage engines (docs/experiments.md)"
 	@echo "  contention, contention-tpcc   compare concurrency control policies, directly or under TPC-C"
 	@echo "  paper NAME=art                plot a paper's claim; also lsm-compaction, group-commit, hybrid-indexes,"
-	@echo "                                concurrency-control"
+	@echo "                                concurrency-control, hyper-serializable-mvcc"
 
 SUITE := $(CARGO_TARGET_DIR)/release/bench-suite
 PEERS := $(CARGO_TARGET_DIR)/release/bench-peers
@@ -44,9 +44,9 @@ contention-tpcc: workbench test-tools
 	cargo build --release -p cairn --features policies
 	CAIRN_BIN=$(CAIRN) $(WORKBENCH) contention-tpcc $(OPTIONS)
 
-# Replaces the plot that the paper's page shows.
-paper: workbench
-	$(WORKBENCH) paper $(NAME) --output target/experiments $(OPTIONS)
+# Replaces the plot that the paper's page shows. One experiment starts servers.
+paper: workbench $(if $(filter hyper-serializable-mvcc,$(NAME)),test-tools build)
+	CAIRN_BIN=$(CAIRN) $(WORKBENCH) paper $(NAME) --output target/experiments $(OPTIONS)
 	cp target/experiments/$(NAME).svg papers/plots/
 
 # Installs DuckDB. Install Redis, Tarantool and PostgreSQL yourself: their Debian packages start servers.

@@ -221,4 +221,9 @@ fn papers_are_plotted_and_their_mechanisms_have_an_effect() {
     let syncs = paper("group-commit", "syncs per commit");
     assert!(syncs[0] < 0.5 && syncs[1] > 0.9, "{syncs:?}");
     assert_eq!(paper("lsm-compaction", "write amplification").len(), 2);
+    // Each subject has three reads: without an index, with one, and a count that no update changes.
+    let failures = paper("hyper-serializable-mvcc", "failures per 100 transactions");
+    let [ranges, filters, replay] = [0, 3, 6].map(|first| &failures[first..first + 3]);
+    assert!(filters[0] < ranges[0] / 2.0 && replay[0] > 0.0, "{failures:?}");
+    assert!(filters[2] > 0.0 && replay[2] == 0.0, "{failures:?}");
 }

@@ -2,6 +2,7 @@
 
 mod group_commit;
 mod indexes;
+mod serializable;
 
 use std::path::PathBuf;
 
@@ -20,6 +21,7 @@ enum Paper {
     GroupCommit,
     HybridIndexes,
     ConcurrencyControl,
+    HyperSerializableMvcc,
 }
 
 /// Options of `workbench paper`.
@@ -49,6 +51,7 @@ pub(crate) fn run(options: &Options, engines: &[EngineSpec]) -> Result<(), Error
         Paper::HybridIndexes => indexes::hybrid(&mut run, quick).map(|()| indexes::HYBRID_PLOTTED)?,
         Paper::GroupCommit => group_commit::measure(&mut run, quick).map(|()| group_commit::PLOTTED)?,
         Paper::ConcurrencyControl => contention::paper(&mut run, quick).map(|()| contention::PLOTTED)?,
+        Paper::HyperSerializableMvcc => serializable::measure(&mut run, quick).map(|()| serializable::PLOTTED)?,
         Paper::LsmCompaction => {
             timelines = lsm_compaction(&mut run, engines, quick)?;
             &["write amplification", "space amplification, mean"]
