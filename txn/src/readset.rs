@@ -248,6 +248,26 @@ impl ReadSet {
         }
     }
 
+    /// Adds a read of whole rows even if it repeats the last one, so that it follows every earlier mark.
+    pub(crate) fn append(&mut self, space: SpaceId, read: Read<'_>) {
+        match read {
+            Read::Point(key) => {
+                let key = self.store(key);
+                self.push(space, StoredRead::Point(key), None);
+            }
+            Read::Range(range) => self.range(space, range),
+        }
+    }
+
+    /// Moves the reads that follow `mark` to another set. If they were collapsed with earlier ones, it copies those too.
+    pub(crate) fn move_since(&mut self, mark: ReadMark, other: &mut ReadSet) {
+        let first = if mark.epoch == self.epoch { mark.reads } else { 0 };
+        for Remembered { space, read, .. } in self.reads[first..].iter().map(|stored| self.resolve(stored)) {
+            other.append(space, read);
+        }
+        self.truncate(mark);
+    }
+
     /// Moves all reads into a new set.
     pub(crate) fn take(&mut self) -> Self {
         let empty = Self::new(self.bytes_max);

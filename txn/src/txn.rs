@@ -13,7 +13,7 @@ use crate::bounds::OwnedRange;
 use crate::fetch::Misses;
 use crate::locks::{HeldLocks, Ticket, TxnId};
 use crate::mode::{Access, Isolation};
-use crate::readset::{ReadMark, ReadSet};
+use crate::readset::{Read, ReadMark, ReadSet};
 use crate::shard::ReadView;
 use crate::shard::stored_parts::StoredPart;
 use crate::snapshots::Snapshot;
@@ -86,6 +86,7 @@ pub(crate) struct Savepoint {
     pub(crate) writes: WriteMark,
     pub(crate) locks: usize,
     pub(crate) guards: usize,
+    pub(crate) locked_reads: ReadMark,
 }
 
 /// A range that must not change until commit, whatever the isolation level.
@@ -171,6 +172,8 @@ pub(crate) struct State {
     /// The newest commit that any result of this transaction depended on.
     pub(crate) newest_read: Cell<LogIndex>,
     pub(crate) reads: RefCell<ReadSet>,
+    /// The reads under a savepoint that only a lock keeps true. A rollback releases it, and moves them to `reads`.
+    pub(crate) locked_reads: RefCell<ReadSet>,
     pub(crate) misses: Misses,
     pub(crate) guards: RefCell<Vec<Guard>>,
     /// An earlier snapshot kept open for the guards.
@@ -229,6 +232,7 @@ impl State {
             has_read: Cell::new(false),
             newest_read: Cell::new(LogIndex::ZERO),
             reads: RefCell::new(ReadSet::new(reads_bytes_max)),
+            locked_reads: RefCell::new(ReadSet::new(reads_bytes_max)),
             misses: Misses::default(),
             guards: RefCell::default(),
             guard_hold: None,
@@ -279,9 +283,18 @@ impl State {
         (self.sees_parts, self.is_fixed, self.is_held, self.began) = (false, false, false, Timestamp::ZERO);
     }
 
+    /// Records a read that relies on a lock, if a rollback could release that lock before the commit.
+    #[inline]
+    pub(crate) fn remember_locked_read(&self, space: SpaceId, read: Read<'_>) {
+        if !self.savepoints.is_empty() && self.tracking && !self.writes.created(space) {
+            self.locked_reads.borrow_mut().append(space, read);
+        }
+    }
+
     /// Discards the reads, writes and savepoints.
     pub(crate) fn clear(&mut self) {
         self.reads.get_mut().clear();
+        self.locked_reads.get_mut().clear();
         self.misses = Misses::default();
         self.guards.get_mut().clear();
         self.writes.clear();
@@ -500,7 +513,8 @@ impl Txn {
     pub fn memory_bytes(&self) -> usize {
         let state = self.state();
         let locks = state.locks.mark() + state.deferred_lock_count();
-        state.writes.memory_bytes() + state.reads.borrow().memory_bytes() + locks * LOCK_BYTES
+        let reads = state.reads.borrow().memory_bytes() + state.locked_reads.borrow().memory_bytes();
+        state.writes.memory_bytes() + reads + locks * LOCK_BYTES
     }
 
     /// Returns the ticket of its pending lock request.

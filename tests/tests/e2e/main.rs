@@ -180,6 +180,7 @@ mod transaction_ids;
 mod triggers;
 mod troubled_histories;
 mod two_phase;
+mod undone_checks;
 mod unindexed_foreign_keys;
 mod vinyl_options;
 mod walk;

@@ -115,6 +115,7 @@ impl Shard {
         let state = self.reading(txn)?;
         #[cfg(feature = "policies")]
         super::policy::deferred::record_locked_read(self, state, space, Read::Point(key))?;
+        state.remember_locked_read(space, Read::Point(key));
         match own_row(state, None, space, key, out) {
             Some(found) => Ok(found),
             None => self.store.get_at(state, space, key, self.last.at, out),
@@ -126,6 +127,7 @@ impl Shard {
         let state = self.reading(txn)?;
         #[cfg(feature = "policies")]
         super::policy::deferred::record_locked_read(self, state, space, Read::Point(key))?;
+        state.remember_locked_read(space, Read::Point(key));
         if state.writes.created(space) {
             return Ok(false);
         }
@@ -144,6 +146,7 @@ impl Shard {
         let state = self.reading(txn)?;
         #[cfg(feature = "policies")]
         super::policy::deferred::record_locked_read(self, state, space, Read::Range(range))?;
+        state.remember_locked_read(space, Read::Range(range));
         await_earlier_parts(self, state, space, Read::Range(range))?;
         self.store.scan_at(state, space, range, direction, self.last.at, false)
     }

@@ -15,18 +15,19 @@ impl Shard {
         state.last_savepoint += 1;
         let id = SavepointId(state.last_savepoint);
         let (writes, locks, guards) = (state.writes.mark(), state.locks.mark(), state.guards.get_mut().len());
-        state.savepoints.push(Savepoint { id, writes, locks, guards });
+        let locked_reads = state.locked_reads.get_mut().mark();
+        state.savepoints.push(Savepoint { id, writes, locks, guards, locked_reads });
         id
     }
 
     /// Undoes the writes, releases the locks and closes the savepoints made since `savepoint`, which stays open. Reads
     /// remain in the read set, because the client has seen their results. A read that relied on a released lock
-    /// ([`Shard::get_locked`]) is added to the read set.
+    /// ([`Shard::get_locked`]) is added to the read set, because the client has seen whether its constraint held.
     pub fn rollback_to(&mut self, txn: &mut Txn, savepoint: SavepointId) -> Result<(), TxnError> {
         let state = txn.state_mut();
         let depth = find(state, savepoint)?;
         state.savepoints.truncate(depth + 1);
-        let Savepoint { writes, locks, guards, .. } = state.savepoints[depth];
+        let Savepoint { writes, locks, guards, locked_reads, .. } = state.savepoints[depth];
         if !fault!(RollbackKeepsWrites) {
             state.writes.rollback(writes);
         }
@@ -38,6 +39,7 @@ impl Shard {
             taken
                 .filter(|(.., mode)| mode.row_mode() == LockMode::Update)
                 .for_each(|(space, key, _)| reads.point(space, key, None));
+            state.locked_reads.get_mut().move_since(locked_reads, reads);
         }
         self.locks.release_to(&mut state.locks, locks, &mut self.events);
         // The failed statement has ended, so a restart must not return to its start.
@@ -51,6 +53,9 @@ impl Shard {
         let state = txn.state_mut();
         let depth = find(state, savepoint)?;
         state.savepoints.truncate(depth);
+        if depth == 0 {
+            state.locked_reads.get_mut().clear();
+        }
         Ok(())
     }
 }
