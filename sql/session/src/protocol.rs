@@ -93,9 +93,10 @@ impl Session {
         let statement = StatementContext::new(backend, &prepared, &params, options);
         let completed = if may_move(backend, &statement) {
             let completed = statements::run(backend, &statement, client).await;
-            if matches!(completed, Err(Failure::Move))
-                && let Some(portal) = backend.session_state.get_mut().portals.get_mut(name)
-            {
+            if matches!(completed, Err(Failure::Move)) {
+                // The next core repeats this message, which needs the portal. A failed commit before a replay closes it.
+                let portals = &mut backend.session_state.get_mut().portals;
+                let portal = portals.get_mut(name).ok_or_else(statements::too_late_error)?;
                 (portal.params, portal.progress) = (params, PortalState::New);
                 return Err(Failure::Move);
             }

@@ -291,7 +291,7 @@ pub(crate) async fn commit_implicit(backend: &mut Backend, client: &mut impl Cli
     replay::commit_implicit::<OnCoordinator>(backend, client).await
 }
 
-fn too_late_error() -> SqlError {
+pub(crate) fn too_late_error() -> SqlError {
     serialization_failure("could not hand the transaction over to the catalog shard").detail(
         "The statement needed the catalog shard, or had to wait for a schema change, after it had begun to run.",
     )
