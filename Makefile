@@ -74,7 +74,7 @@ help::
 	@echo "Other checks"
 	@echo "  test-bindings [PARTS=python]  check and test the packages only: c, go, python, node, deb"
 	@echo "  test-wasm [PARTS=api.test]    check and test the WebAssembly package; PARTS=measure compares it with PGlite"
-	@echo "  test-drivers                  check and test the shard-aware drivers; CAIRN_TRANSACTIONS=10000 is the long form"
+	@echo "  test-drivers                  test the shard-aware drivers and the retry loops; CAIRN_TRANSACTIONS=10000 is the long form"
 	@echo "  test-console [PARTS=cluster]  check the web console and run its tests in server/http/console/tests"
 	@echo "  plugin-examples               install Rust for WebAssembly; build and test the plugin template and examples"
 	@echo "  record SQL=joins              record PostgreSQL's output for that file"
