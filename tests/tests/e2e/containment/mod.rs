@@ -9,7 +9,10 @@ use cairn_tests::{Client, Server, eventually};
 
 /// Starts a server with limited address space, and logs in as `ann`, who has a memory quota.
 fn start() -> (Server, Client) {
-    let server = Server::start(&["instance.memory=true"]);
+    let mut server = Server::prepare(&["instance.memory=true"]);
+    // Otherwise freed memory stays resident for a second, and the peak depends on the machine's speed.
+    server.set_environment("MIMALLOC_PURGE_DELAY", "0");
+    server.restart().expect("the server starts");
     let limited = Command::new("prlimit").args(["--as=4000000000", "--pid", &server.pid().to_string()]).status();
     assert!(limited.expect("prlimit").success());
     let mut admin = server.connect();
