@@ -10,6 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 
 use crate::net::Net;
 use crate::server::OWNER;
+use crate::swarm::QueryProtocol;
 use crate::world::Count;
 
 /// Rows as text; `None`: NULL.
@@ -96,6 +97,16 @@ impl Client {
         message(&mut packet, b'Q', |out| text(out, command));
         self.send(&packet).await?;
         self.answer().await
+    }
+
+    /// Runs a command with this protocol. Several statements always use the simple one.
+    pub(crate) async fn ask_with(&mut self, protocol: QueryProtocol, command: &str) -> Result<Rows, ClientError> {
+        match protocol {
+            _ if command.contains(';') => self.ask(command).await,
+            QueryProtocol::Simple => self.ask(command).await,
+            QueryProtocol::Unnamed => self.ask_extended(command).await,
+            QueryProtocol::Named => self.ask_prepared(command).await,
+        }
     }
 
     /// Runs one statement with the extended protocol.

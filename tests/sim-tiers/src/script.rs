@@ -4,6 +4,7 @@ use tokio::task::JoinHandle;
 
 use crate::client::{Client, ClientError, Rows};
 use crate::run::Run;
+use crate::swarm::QueryProtocol;
 use crate::world::words;
 
 type Response = (Client, Result<Rows, ClientError>);
@@ -12,6 +13,7 @@ type Response = (Client, Result<Rows, ClientError>);
 pub struct Session {
     idle: Option<Client>,
     running: Option<JoinHandle<Response>>,
+    protocol: QueryProtocol,
 }
 
 impl Session {
@@ -19,14 +21,25 @@ impl Session {
     pub fn open(run: &mut Run, address: &str) -> Self {
         let (net, name) = (run.world.net.clone(), address.to_owned());
         let client = run.wait_for(async move { Client::connect(&net, &name).await });
-        Self { idle: Some(client.expect("the login ends").expect(address)), running: None }
+        Self {
+            idle: Some(client.expect("the login ends").expect(address)),
+            running: None,
+            protocol: QueryProtocol::Simple,
+        }
+    }
+
+    /// Sends all further commands with this protocol.
+    #[doc(hidden)]
+    pub fn set_protocol(&mut self, protocol: QueryProtocol) {
+        self.protocol = protocol;
     }
 
     /// Sends a command without waiting for its result.
     pub fn send(&mut self, run: &mut Run, command: &str) {
         let (mut client, command) = (self.idle.take().expect("the session is idle"), command.to_owned());
+        let protocol = self.protocol;
         let ask = async move {
-            let result = client.ask(&command).await;
+            let result = client.ask_with(protocol, &command).await;
             (client, result)
         };
         self.running = run.wait_for(async move { Some(tokio::task::spawn_local(ask)) }).flatten();

@@ -108,12 +108,7 @@ impl World {
 
     /// Runs a command and traces its result. An error is a violation unless it is in `EXPLAINED` or in `allowed`.
     pub async fn ask(&self, who: u64, client: &mut Client, command: &str, allowed: &str) -> Result<Rows, ClientError> {
-        let answer = match self.swarm.protocol {
-            _ if command.contains(';') => client.ask(command).await,
-            QueryProtocol::Simple => client.ask(command).await,
-            QueryProtocol::Unnamed => client.ask_extended(command).await,
-            QueryProtocol::Named => client.ask_prepared(command).await,
-        };
+        let answer = client.ask_with(self.swarm.protocol, command).await;
         match &answer {
             Ok(rows) if rows.is_empty() => self.trace(format_args!("{who}: {command}")),
             Ok(rows) => self.trace(format_args!("{who}: {command} -> {}", words(rows))),

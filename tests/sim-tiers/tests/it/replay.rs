@@ -4,7 +4,7 @@ use cairn_sim_tiers::campaign::scripted;
 use cairn_sim_tiers::pipe::HoldUp;
 use cairn_sim_tiers::run::Run;
 use cairn_sim_tiers::script::Session;
-use cairn_sim_tiers::swarm::Swarm;
+use cairn_sim_tiers::swarm::{Coordinators, QueryProtocol, Swarm};
 use cairn_sim_tiers::time::{MILLI, SECOND};
 use cairn_sim_tiers::world::COORDINATOR;
 
@@ -120,5 +120,32 @@ fn only_the_first_block_fails_when_its_first_sum_changes() {
             count
         });
         assert_eq!(counts, [Err("40001".to_owned()), Ok("1".to_owned()), Ok("2".to_owned())]);
+    });
+}
+
+/// The failed commit closes the portal, and the new rows then send the replay to the catalog shard.
+#[test]
+fn replay_that_needs_the_catalog_shard_keeps_its_portal_or_gives_40001() {
+    let swarm = Swarm { coordinators: Coordinators::Everywhere, forms_cold: true, ..Swarm::fixed(2, MILLI, MILLI) };
+    scripted(swarm, |run| {
+        let mut other = Session::open(run, COORDINATOR);
+        other.ok(run, "create table t (id int primary key, n int) distributed by (id) in tier hot");
+        other.ok(run, "create table log (n bigint) in tier cold; insert into t select generate_series(1, 10), 0");
+        let body = "if (select sum(n) from t) > 0 then perform pg_advisory_xact_lock(1); end if; \
+                    insert into log values (1); perform pg_sleep(1)";
+        other.ok(run, &format!("create function f() returns void language plpgsql as 'begin {body}; end'"));
+        run.run_for(3 * SECOND);
+        let mut client = Session::open(run, "hot/1 clients");
+        client.set_protocol(QueryProtocol::Named);
+        client.ok(run, "select f()");
+        client.send(run, "select f()");
+        run.run_for(500 * MILLI);
+        other.ok(run, CONFLICT);
+        let count = match client.receive(run).as_deref().map_err(String::as_str) {
+            Ok(_) => "2",
+            Err("40001") => "1",
+            Err(state) => panic!("the statement failed with {state}"),
+        };
+        assert_eq!(other.ok(run, "select count(*) from log"), count);
     });
 }
