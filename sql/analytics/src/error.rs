@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cairn_sql_catalog::spaces::dropped_space_error;
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::EngineError;
 use datafusion::arrow::error::ArrowError;
@@ -65,6 +66,9 @@ fn from_any(error: &(dyn std::error::Error + Send + Sync + 'static)) -> SqlError
 
 /// Converts an engine's read error, with the SQLSTATE that the transaction layer would assign.
 pub(crate) fn engine(error: EngineError) -> SqlError {
+    if let EngineError::NoSuchSpace(space) = error {
+        return dropped_space_error(space);
+    }
     let error = cairn_txn::TxnError::from(error);
     let state = SqlState(error.sqlstate().as_bytes().try_into().unwrap_or(*b"XX000"));
     SqlError::new(state, error.to_string())

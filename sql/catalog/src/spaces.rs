@@ -9,6 +9,7 @@
 
 use cairn_base::key::{KeyOrder, KeyReader, KeyWriter};
 use cairn_base::{EngineCode, SpaceId};
+use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Engine, EngineError, SpaceOptions, Timestamp};
 
 use crate::schema::Oid;
@@ -180,6 +181,17 @@ pub fn engine_options(engine: &str, options: &[(String, String)]) -> SpaceOption
 
 /// The key of the catalog lock.
 pub const DDL_LOCK_KEY: &[u8] = b"ddl";
+
+/// Returns the error of a statement whose table or index was dropped while it ran. Only a statement without table locks
+/// gets it, such as a query on a follower, and a retry binds it to the new catalog.
+#[doc(hidden)]
+#[cold]
+pub fn dropped_space_error(space: SpaceId) -> SqlError {
+    let message = "could not serialize access because a table was dropped, rewritten or moved";
+    SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
+        .detail(format!("The statement used {space:?}, which no longer exists."))
+        .hint("The transaction might succeed if retried.")
+}
 
 #[cfg(test)]
 mod tests {

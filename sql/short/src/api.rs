@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use cairn_base::{CommitOutcome, EngineCode};
 use cairn_sql_catalog::Catalog;
+use cairn_sql_catalog::spaces::dropped_space_error;
 use cairn_sql_types::error_cause::Cause;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState, large};
-use cairn_txn::{ReadTask, Shard, Ticket, Txn, TxnError};
+use cairn_txn::{EngineError, ReadTask, Shard, Ticket, Txn, TxnError};
 
 use crate::deferral::Deferrals;
 use crate::eval::{Code, Frame, output_cell};
@@ -232,6 +233,9 @@ impl From<TxnError> for Stop {
 
 /// Converts a transaction error to the error that the client receives.
 pub fn sql_error(error: &TxnError) -> SqlError {
+    if let TxnError::Engine(EngineError::NoSuchSpace(space)) = error {
+        return dropped_space_error(*space);
+    }
     let mut code = *b"XX000";
     code.copy_from_slice(error.sqlstate().as_bytes());
     let answer = SqlError::new(SqlState(code), error.to_string());

@@ -78,6 +78,21 @@ fn follower_serves_read_only_queries() {
     assert_eq!(reader.err("select id from a where v = 7"), "40001");
     reader.ok("rollback");
 
+    // Replicated DDL does not wait for a query that is running.
+    for executor in ["short", "analytics"] {
+        writer.ok("create table gone as select generate_series(1, 3) id");
+        until(&mut reader, "select count(*) from gone", "3");
+        reader.ok(&format!("begin; set local cairn.executor = {executor}"));
+        reader.ok("declare c cursor for select i from generate_series(1, 500000) i union all table gone; fetch c");
+        writer.ok("drop table gone");
+        until(&mut Client::connect(port).expect("a second reader"), "select to_regclass('gone') is null", "t");
+        match reader.query("move all in c") {
+            Ok(_) => assert_eq!(reader.ok("fetch last from c").value(), "3", "{executor}"),
+            Err(error) => assert_eq!(error.code, "40001", "{executor}: {error}"),
+        }
+        reader.ok("rollback");
+    }
+
     // A follower disconnects its readers when it becomes the leader. The port then serves the latest data.
     cluster.instances[leader].kill();
     let other = (leader + 2) % 3;

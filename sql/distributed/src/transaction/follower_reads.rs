@@ -13,7 +13,7 @@ use cairn_sql_exec::execute::locality::rows_moved_error;
 use cairn_sql_exec::failure::{Failure, serialization_failure};
 use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::plan::prepared::Prepared;
-use cairn_sql_exec::plan::revalidate::rebind_if_stale;
+use cairn_sql_exec::plan::revalidate::{is_result_type_changed, rebind_if_stale};
 use cairn_sql_exec::time_travel::shards::{complete_on_follower, followed_changes};
 use cairn_sql_exec::transaction::locks::lock_statement_tables;
 use cairn_sql_types::{SqlError, SqlState};
@@ -88,7 +88,16 @@ pub fn rebind(
             return Ok(rebind_if_stale(backend, prepared).await?);
         }
         let before = backend.with_txn(|_, txn| txn.snapshot());
-        let prepared = lock_statement_tables(backend, prepared, deadline).await?;
+        let prepared = lock_statement_tables(backend, prepared, deadline).await.map_err(|failure| match failure {
+            // The types were right when the statement began, so even a client that has just parsed it would get 0A000.
+            Failure::Sql(error) if is_result_type_changed(&error) => {
+                let mut retryable = table_changed_error();
+                // The session still runs a simple query again by itself.
+                retryable.fields_mut().routine = error.fields().routine;
+                retryable.into()
+            }
+            other => other,
+        })?;
         // A lock may advance the local snapshot, but the other shards' snapshots would stay behind.
         if backend.remote_state.get().snapshot().is_some() && backend.with_txn(|_, txn| txn.snapshot()) != before {
             return Err(table_changed_error().into());

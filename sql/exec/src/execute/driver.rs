@@ -29,6 +29,7 @@ use crate::execute::suspended::PendingRows;
 use crate::execute::{nested_calls, offload, remote_routines, routing, select};
 use crate::failure::Failure;
 use crate::functions::set_config;
+use crate::pipeline::Site;
 use crate::pipeline::StatementContext;
 use crate::plan::prepared::Prepared;
 use crate::plan::revalidate;
@@ -382,7 +383,7 @@ impl Run<'_> {
             },
             Stop::Fetch(_) if may_leave && !can_resume => match backend.resolve_stop(stop, self.deadline).await {
                 Err(Failure::Sql(error))
-                    if error.state() == SqlState::UNDEFINED_TABLE && version != backend.catalog_version() => {}
+                    if error.state() == SqlState::SERIALIZATION_FAILURE && version != backend.catalog_version() => {}
                 fetched => fetched?,
             },
             Stop::Pause => {
@@ -451,7 +452,7 @@ impl Run<'_> {
                     Some(other) => return Err(SqlError::internal(format!("unexpected request: {other:?}")).into()),
                     None => nested_calls::answer_pending_call(backend, deadline).await.map(|()| None)?,
                 };
-                check_tables_unchanged(plan, &before.catalog, &backend.catalog())?;
+                check_tables_unchanged(backend, plan, &before.catalog)?;
                 watch.map_or(Ok(()), |watch| watch.report_to_write(backend))?;
                 let Some(answer) = answer else { return Ok(()) };
                 answer
@@ -559,12 +560,14 @@ fn has_same_indexes(old: &Table, new: &Table) -> bool {
     kept.map(|index| index.space).eq(old.indexes.iter().map(|index| index.space))
 }
 
-/// Raises 55006 if a nested statement has changed the storage of a table that the plan uses.
+/// Raises 55006 if a nested statement has changed the storage of a table that the plan uses. On a follower, replicated
+/// DDL has done that, and the error is 40001.
 pub(crate) fn check_tables_unchanged(
+    backend: &Backend,
     plan: &ShortPlan,
     before: &Arc<Catalog>,
-    now: &Arc<Catalog>,
 ) -> Result<(), SqlError> {
+    let now = &backend.catalog();
     if Arc::ptr_eq(before, now) {
         return Ok(());
     }
@@ -583,6 +586,11 @@ pub(crate) fn check_tables_unchanged(
             Some(new) if partitions(now, &**new) != partitions(before, &**table) => "ALTER TABLE",
             Some(_) => continue,
         };
+        if backend.core.site() == Site::Follower {
+            let message = format!("could not serialize access because of {command} on \"{}\"", table.name);
+            return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
+                .hint("The transaction might succeed if retried."));
+        }
         let message =
             format!("cannot {command} \"{}\" because it is being used by active queries in this session", table.name);
         return Err(SqlError::new(SqlState::OBJECT_IN_USE, message));

@@ -232,7 +232,7 @@ pub fn fetch<'a>(
     Box::pin(async move {
         let Some(rest) = pending.more.as_mut().filter(|_| pending.rows.is_empty()) else { return Ok(()) };
         let RowSource::OnDemand(query) = &mut rest.source else { return Ok(()) };
-        check_tables_unchanged(&query.plan, &query.catalog, &backend.catalog())?;
+        check_tables_unchanged(backend, &query.plan, &query.catalog)?;
         // A restart of the statement that called the cursor's routine has undone writes that the cursor sees.
         if !backend.state.active_ref().is_some_and(|active| active.txn.has_writes_of(&query.view)) {
             return Err(conflict().into());

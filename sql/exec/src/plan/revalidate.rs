@@ -71,7 +71,9 @@ fn result_type_changed_error() -> SqlError {
     error
 }
 
-fn is_result_type_changed(error: &SqlError) -> bool {
+/// Returns whether an error reports a statement whose parameter or result types DDL has changed.
+#[doc(hidden)]
+pub fn is_result_type_changed(error: &SqlError) -> bool {
     error.fields().routine == Some(REVALIDATE)
 }
 

@@ -3,7 +3,7 @@
 use cairn_sim_tiers::campaign::scripted;
 use cairn_sim_tiers::raft::READS;
 use cairn_sim_tiers::script::Session;
-use cairn_sim_tiers::swarm::{Coordinators, Swarm};
+use cairn_sim_tiers::swarm::{Coordinators, QueryProtocol, Swarm};
 use cairn_sim_tiers::time::{MICRO, MILLI, SECOND};
 use cairn_sim_tiers::world::COORDINATOR;
 
@@ -56,6 +56,7 @@ fn a_table_that_has_changed_on_its_shard_gives_the_old_rows_or_40001() {
 }
 
 /// Repeats `query` on a follower while `change` and `undo` alternate. Returns its answers other than 7 and 40001.
+/// A single statement uses the extended protocol, for which the session cannot repeat it.
 fn read_beside(change: &'static str, undo: &'static str, query: &'static str) -> Vec<String> {
     scripted(with_followers(true, 15 * MILLI, MILLI), move |run| {
         let mut admin = Session::open(run, COORDINATOR);
@@ -63,6 +64,7 @@ fn read_beside(change: &'static str, undo: &'static str, query: &'static str) ->
         admin.ok(run, "insert into near select g, g + 2 from generate_series(1, 200) g; insert into far values (1)");
         run.run_for(SECOND);
         let mut reader = Session::open(run, &format!("{}{READS}", run.hosts()[1].name));
+        reader.set_protocol(QueryProtocol::Unnamed);
         let (mut wrong, mut right) = (Vec::new(), 0);
         for (number, ddl) in (0..12).zip([change, undo].into_iter().cycle()) {
             admin.send(run, ddl);
@@ -98,4 +100,19 @@ pub(crate) fn ddl_during_the_wait_for_a_snapshot_hides_no_row() {
     ];
     let wrong = Vec::from_iter(cases.into_iter().flat_map(|((change, undo), query)| read_beside(change, undo, query)));
     assert!(wrong.is_empty(), "rows were hidden: {wrong:#?}");
+}
+
+#[test]
+fn space_that_is_dropped_under_a_query_gives_40001() {
+    let query = "select n from far where n = 0 union all select n from near where n = 7 union all \
+                 select n from near where n = 0";
+    let wrong = read_beside("alter table near set tier cold", "alter table near set tier default", query);
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[test]
+fn type_that_changes_during_the_wait_for_a_snapshot_gives_40001() {
+    let query = "select near.n from near join far on near.n = 7";
+    let wrong = read_beside("alter table near alter n type bigint", "alter table near alter n type int", query);
+    assert!(wrong.is_empty(), "{wrong:#?}");
 }
