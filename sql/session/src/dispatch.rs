@@ -64,7 +64,8 @@ pub(crate) async fn run(
             Box::pin(run_recorded(backend, kind, &statement, &mut client)).await
         }
         Statement::Utility(_) => utility::run_utility(backend, &statement, &mut client).await,
-        _ => data_statement::run(backend, &statement, &mut client).await,
+        // This future is large, and BEGIN and COMMIT would copy it too.
+        _ => Box::pin(data_statement::run(backend, &statement, &mut client)).await,
     };
     // An error is redacted for the client's role, and not for the owner.
     if let Some(owner) = owner {

@@ -68,12 +68,15 @@ pub(crate) fn choose_path(
     options: ResultOptions<'_>,
 ) -> Path {
     let needs = prepared.needs();
-    // The general path keeps the rows beyond a limit in the portal.
+    let is_autocommit_read =
+        needs == Needs::Snapshot && options.alone && matches!(backend.state, TransactionState::Idle);
+    // A point read cannot keep the rows beyond a limit, and only the general path locks rows as a portal asks for them.
     let has_row_limit = options.rows_max.is_some() && prepared.columns().is_some();
-    if needs == Needs::Dispatch || has_row_limit || !allows_fast_paths(backend, prepared) {
+    let needs_portal = has_row_limit && (is_autocommit_read || needs == Needs::Locks);
+    if needs == Needs::Dispatch || needs_portal || !allows_fast_paths(backend, prepared) {
         return Path::General;
     }
-    let path = match needs == Needs::Snapshot && options.alone && matches!(backend.state, TransactionState::Idle) {
+    let path = match is_autocommit_read {
         true => point_read_plan(backend, prepared, params).map_or(Path::General, Path::PointRead),
         false if allows_immediate(backend, prepared) => Path::Immediate,
         false => Path::General,

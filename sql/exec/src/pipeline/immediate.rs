@@ -66,12 +66,17 @@ pub(super) fn start<'a>(
         statements::leave_snapshot_open(backend);
         return Ok(Attempt::Declined);
     };
+    debug_assert!(
+        !is_query || options.rows_max.is_none() || plan.is_read_only(),
+        "it would lock rows beyond the limit"
+    );
     options.describe_to(prepared, client);
     let can_escalate = if is_query { !needs_core(prepared, &plan) } else { can_split };
     let mut started = Started::new(statement, plan, can_escalate, demand, client);
     let slice = started.run_first_slice(backend, statement, client);
     if let Ok(done) = &slice
         && !client.is_laden()
+        && started.output.pending.rows.is_empty()
     {
         let tag = match is_query {
             true => Tag::rows("SELECT", started.output.sent),

@@ -30,6 +30,8 @@ use crate::transaction::temp_objects::TemporarySet;
 
 /// The transaction state of a session.
 #[derive(Debug, Default)]
+// A statement reads the state dozens of times. A plain tag is cheaper to test than a niche in the transaction.
+#[repr(u8)]
 pub enum TransactionState {
     /// Outside any transaction.
     #[default]
