@@ -173,11 +173,17 @@ pub struct TableLockTag {
 }
 
 impl TableLockTag {
-    /// Like [`Shard::lock`].
+    /// Like [`Shard::lock`], but never advances a [held](Txn::hold_snapshot) distributed snapshot.
     pub fn lock(self, shard: &mut Shard, txn: &mut Txn, mode: TableLockMode, wait: Wait) -> Result<Lock, TxnError> {
         let answer = request_lock(shard, txn, self.space, &self.key, mode, wait)?;
         if answer == Lock::Granted && !fault!(NoCatchUp) {
-            shard.catch_up(txn.state_mut(), self.space, &self.key)?;
+            let state = txn.state_mut();
+            if !(state.is_held && state.is_fixed) {
+                shard.catch_up(state, self.space, &self.key)?;
+            } else if shard.store.change_since_snapshot(state, self.space, &self.key, shard.last.at)? != Change::None {
+                // The statement's other shards would go on reading at the old time.
+                return Err(shard.stats.refuse(Conflict::ConcurrentUpdate));
+            }
         }
         Ok(answer)
     }

@@ -210,12 +210,12 @@ impl CommittedStore {
             return Ok(Change::None);
         }
         match self.window.change(space, Read::Point(key), since) {
-            Change::Unknown if state.durable_reads => self.compare_versions(state, space, key, newest),
+            Change::Unknown if state.durable_reads || state.is_held => self.compare_versions(state, space, key, newest),
             known => Ok(known),
         }
     }
 
-    /// Compares the row versions themselves, because the window may not reach back to a READ ONLY snapshot.
+    /// Compares the row versions themselves, because the window may not reach back to a READ ONLY or held snapshot.
     #[cold]
     fn compare_versions(
         &self,

@@ -223,3 +223,26 @@ fn resolved_commit_keeps_the_timestamp_of_an_unprepared_primary() {
         assert!(at > Some(Timestamp::ZERO), "{at:?}");
     });
 }
+
+/// The query waits on one shard for DDL that has committed, and then finds a newer definition there.
+#[test]
+fn table_lock_does_not_advance_the_snapshot_of_one_shard() {
+    scenario(|run, client| {
+        let mut writer = Session::open(run, COORDINATOR);
+        writer.ok(run, "create table altered (n int) in tier cold");
+        run.run_for(SECOND);
+        run.world.net.delay_requests(A, Some(HoldUp { words: "DECIDE", time: 3 * SECOND }));
+        let mut owner = Session::open(run, COORDINATOR);
+        owner.send(run, "alter table altered alter n type bigint");
+        run.run_for(200 * MILLI);
+        run.world.net.delay_requests(A, None);
+        client.send(run, "select n from altered union all select sum(n) from a union all select sum(n) from b");
+        run.run_for(SECOND);
+        assert!(client.is_busy(), "the query waits for the decision");
+        writer.ok(run, "update b set n = 1");
+        writer.ok(run, "update a set n = 1");
+        let answer = client.receive(run);
+        assert!(matches!(answer.as_deref().map_err(String::as_str), Ok("0;0" | "2;2") | Err("40001")), "{answer:?}");
+        owner.receive(run).expect("the DDL commits");
+    });
+}
