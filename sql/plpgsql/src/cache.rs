@@ -4,7 +4,7 @@
 //! role. If the version changes during a call, the call keeps its variables' types but binds its expressions and
 //! statements again.
 
-use std::cell::{Cell, RefCell, RefMut};
+use std::cell::{Cell, Ref, RefCell, RefMut};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
@@ -175,6 +175,14 @@ impl Body {
         if bound.version != version {
             *bound = BoundParts::new(&self.program, version);
         }
+        bound
+    }
+
+    /// Like [`Self::bound`], if nothing has run or waited since that was called.
+    #[inline]
+    pub(crate) fn just_checked(&self, backend: &Backend) -> Ref<'_, BoundParts> {
+        let bound = self.bound.borrow();
+        debug_assert_eq!(bound.version, backend.catalog_version(), "the catalog has changed since the check");
         bound
     }
 }

@@ -108,7 +108,8 @@ impl Driver<'_> {
     /// Returns a static statement, unless it must be bound.
     #[inline]
     fn bound_statement(&self, backend: &Backend, number: usize) -> Result<Option<Rc<CachedStatement>>, SqlError> {
-        let (cursor, known) = (self.current_cursor(number)?, self.body.bound(backend).statements[number].clone());
+        let (cursor, known) =
+            (self.current_cursor(number)?, self.body.just_checked(backend).statements[number].clone());
         Ok(known.filter(|known| self.machine.shapes.satisfy(&known.sql.dependencies) && known.cursor == cursor))
     }
 
