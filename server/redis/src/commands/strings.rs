@@ -221,7 +221,8 @@ pub(super) fn add_integers(left: i64, right: i64) -> Result<i64> {
 pub(super) async fn add_decimals(db: &mut Keyspace, left: &[u8], right: &[u8]) -> Result<Bytes> {
     ensure((float(left)? + float(right)?).is_finite(), "increment would produce NaN or Infinity")?;
     let [left, right] = [left, right].map(String::from_utf8_lossy);
-    let sum =
-        db.sql.first("SELECT trim_scale(round($1::numeric + $2::numeric, 17))::text", &[&&*left, &&*right]).await?;
+    // Rounding the sum instead would leave a remainder after adding and subtracting the same amount.
+    let query = "SELECT trim_scale(round($1::numeric, 17) + round($2::numeric, 17))::text";
+    let sum = db.sql.first(query, &[&&*left, &&*right]).await?;
     Ok(sum.map(|row| row.bytes(0)).unwrap_or_default())
 }
