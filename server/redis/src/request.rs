@@ -73,7 +73,7 @@ fn first_line(input: &[u8]) -> Result<Option<(&[u8], usize)>> {
     Ok(end.map(|end| (input[..end].strip_suffix(b"\r").unwrap_or(&input[..end]), end + 1)))
 }
 
-/// Splits a line at spaces outside quotes. Returns `None` if a quote is not closed.
+/// Splits a line at spaces outside quotes. Returns `None` if a quote is not closed, or does not end its word.
 fn split_inline(line: &[u8]) -> Option<Vec<Bytes>> {
     let (mut words, mut word, mut quote) = (Vec::new(), None::<Vec<u8>>, None);
     let mut bytes = line.iter().copied().peekable();
@@ -95,6 +95,7 @@ fn split_inline(line: &[u8]) -> Option<Vec<Bytes>> {
                 b'x' => u8::from_str_radix(str::from_utf8(&[bytes.next()?, bytes.next()?]).ok()?, 16).ok()?,
                 other => other,
             }),
+            _ if quote == Some(byte) && bytes.peek().is_some_and(|next| !next.is_ascii_whitespace()) => return None,
             _ if quote == Some(byte) => quote = None,
             _ => word.push(byte),
         }

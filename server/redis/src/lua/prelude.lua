@@ -85,10 +85,17 @@ local redis = {
 -- While a library's top level runs, its callbacks by name, and a list of their names, flags and descriptions.
 local callbacks, declarations
 
-function redis.register_function(name, callback)
+local function_fields = { function_name = true, callback = true, flags = true, description = true }
+
+function redis.register_function(name, callback, extra)
     if not callbacks then error("redis.register_function can only be called on FUNCTION LOAD command", 2) end
     local flags, description
+    if extra ~= nil then error("wrong number of arguments to redis.register_function", 2) end
     if type(name) == "table" then
+        -- A misspelled "flags" would register a function that may write.
+        for field in pairs(name) do
+            if not function_fields[field] then error("unknown argument given to redis.register_function", 2) end
+        end
         name, callback, flags, description = name.function_name, name.callback, name.flags, name.description
     end
     if type(name) ~= "string" or type(callback) ~= "function" or type(description or "") ~= "string" then

@@ -258,3 +258,21 @@ fn every_instance_serves_every_key_and_survives_a_failover() {
     connect(two).run("rpush jobs a; publish chat b");
     assert_eq!([next(&mut worker), next(&mut subscriber)], ["[jobs a]", "[message chat b]"]);
 }
+
+#[test]
+fn float_counter_returns_to_zero() {
+    let (_server, port) = start(&[]);
+    let (mut redis, amount) = (connect(port), 1.0 / 41.0);
+    for command in ["incrbyfloat counter", "hincrbyfloat hash field"] {
+        assert_eq!(redis.run(&format!("{command} {amount}; {command} -{amount}")), "0.02439024390243903; 0");
+    }
+}
+
+#[test]
+fn inline_command_with_text_after_a_closing_quote_is_refused() {
+    let (_server, port) = start(&[]);
+    let mut redis = connect(port);
+    redis.write(b"set \"a\"b value\r\n").expect("an inline command");
+    assert_eq!(next(&mut redis), "ERR Protocol error: unbalanced quotes in request");
+    assert_eq!(connect(port).run("dbsize"), "0");
+}

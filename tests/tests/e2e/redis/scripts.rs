@@ -62,3 +62,16 @@ fn function_libraries_survive_a_restart() {
     assert!(redis.run("fcall_ro add 1 n 5").contains("write flag"));
     assert_eq!(redis.run("fcall add 1 n 5; function delete a; fcall add 1 n 5"), "5; OK; ERR Function not found");
 }
+
+#[test]
+fn function_with_an_unknown_argument_is_refused() {
+    let (_server, port) = start(&[]);
+    for (arguments, error) in [
+        ("{function_name = 'f', callback = function() end, flag = {'no-writes'}}", "unknown argument"),
+        ("('f', function() end, {'no-writes'})", "wrong number of arguments"),
+    ] {
+        let library = format!("#!lua name=a\nredis.register_function{arguments}");
+        let reply = connect(port).call(&["function", "load", &library]).expect("a reply").to_string();
+        assert!(reply.contains(error), "{reply}");
+    }
+}
