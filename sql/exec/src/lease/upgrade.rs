@@ -13,7 +13,7 @@ use cairn_sql_catalog::index_keys::{DIGEST_FORMAT, KEY_FORMAT};
 use cairn_sql_catalog::schema::{Distribution, IndexKey, Table};
 use cairn_sql_catalog::sharding::is_enforceable_when_sharded;
 use cairn_sql_catalog::{Catalog, Oid, leased};
-use cairn_sql_types::functions::cql::TOKEN;
+use cairn_sql_types::functions::cql::{TIMESTAMP, TOKEN};
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Shard, Txn};
 
@@ -201,10 +201,25 @@ pub(crate) fn followers_check_partitions(core: &Core) -> bool {
 /// Fails with 55000 if a change adds the first object of a kind that a running instance cannot load.
 #[doc(hidden)]
 pub fn admit_new_formats(core: &Core, before: &Catalog, after: &Catalog) -> Result<(), SqlError> {
+    admit_cql_timestamps(core, before, after)?;
     let Some(instance) = core.grantor.versions.instance_without(Feature::PLACEMENT_FORMAT_2) else { return Ok(()) };
     let existing = new_object_kinds(before);
     let Some(kind) = new_object_kinds(after).into_iter().find(|kind| !existing.contains(kind)) else { return Ok(()) };
     Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("cannot create {kind} during an upgrade"))
         .detail(format!("Instance {instance} runs an earlier release, which cannot load it."))
+        .hint("Upgrade all instances first."))
+}
+
+/// Fails with 55000 if a change gives a CQL table write timestamps that an instance would not maintain.
+fn admit_cql_timestamps(core: &Core, before: &Catalog, after: &Catalog) -> Result<(), SqlError> {
+    let Some(instance) = core.grantor.versions.instance_without(Feature::CQL_TIMESTAMPS) else { return Ok(()) };
+    let has_timestamps = |table: &Table| table.column(TIMESTAMP).is_some();
+    let had_timestamps = |oid: Oid| before.table(oid).is_some_and(|was| has_timestamps(was));
+    let Some(table) = after.tables().find(|table| has_timestamps(table) && !had_timestamps(table.oid)) else {
+        return Ok(());
+    };
+    let message = format!("cannot give table \"{}\" write timestamps during an upgrade", table.name);
+    Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        .detail(format!("Instance {instance} runs an earlier release, which would ignore them."))
         .hint("Upgrade all instances first."))
 }

@@ -19,6 +19,12 @@ pub const EXPIRES: &str = "cql$expires";
 pub const DEADLINES: &str = "cql$deadlines";
 /// The column with the first deadline in the row, unless it is also the last.
 pub const PURGE_AT: &str = "cql$purge_at";
+/// The column with the greatest write timestamp in the row.
+#[doc(hidden)]
+pub const TIMESTAMP: &str = "cql$timestamp";
+/// The column with the row's other write timestamps.
+#[doc(hidden)]
+pub const TIMESTAMPS: &str = "cql$timestamps";
 /// The function that returns a partition key's token.
 pub const TOKEN: &str = "cairn_cql_token";
 
@@ -141,8 +147,14 @@ fn retain_positions<T>(items: &mut Vec<T>, is_kept: impl Fn(usize) -> bool) {
     items.retain(|_| positions.next().is_some_and(&is_kept));
 }
 
+/// Returns the newest table format of this release. A listener asks the catalog leader, which may run an earlier one.
+fn newest_format(_: &EvalContext<'_>, _: &[Datum]) -> Result<Datum, SqlError> {
+    Ok(Datum::Int4(2))
+}
+
 functions! {
     9000790 cairn_cql_token(ANY) -> INT8 [variadic] = raw(token);
     9000791 cairn_cql_cell(ANYELEMENT, TEXT, TEXT, TIMESTAMPTZ) -> ANYELEMENT [lax] = raw(live_cell);
     9000792 cairn_cql_deadlines(TEXT, TEXT_ARRAY, TIMESTAMPTZ) -> TEXT = raw(live_deadlines);
+    9000793 cairn_cql_format() -> INT4 [stable] = raw(newest_format);
 }

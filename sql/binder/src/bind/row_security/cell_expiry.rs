@@ -6,7 +6,7 @@
 use cairn_sql_catalog::schema::{Method, Table};
 use cairn_sql_types::comparison::Comparison;
 use cairn_sql_types::functions::by_name;
-use cairn_sql_types::functions::cql::{DEADLINES, EXPIRES, PURGE_AT};
+use cairn_sql_types::functions::cql::{DEADLINES, EXPIRES, PURGE_AT, TIMESTAMP, TIMESTAMPS};
 use cairn_sql_types::kernel::Volatility;
 use cairn_sql_types::{Array, Datum, Type, TypeId, operators};
 
@@ -51,7 +51,8 @@ impl<'a> Cells<'a> {
     /// Returns a column's name in CQL, if its cells can expire.
     fn cell_name(&self, at: usize) -> Option<Datum> {
         let column = self.table.columns.get(at).filter(|own| !(own.dropped || own.not_null || own.generated))?;
-        let name = Some(&*column.name).filter(|name| ![EXPIRES, DEADLINES, PURGE_AT].contains(name))?;
+        let hidden = [EXPIRES, DEADLINES, PURGE_AT, TIMESTAMP, TIMESTAMPS];
+        let name = Some(&*column.name).filter(|name| !hidden.contains(name))?;
         Some(Datum::text(name.strip_prefix("cql$").unwrap_or(name)))
     }
 
