@@ -151,12 +151,12 @@ clients: server
 .PHONY: cql
 cql: server
 	@scripts/install-tools clients
-	CAIRN_STATEMENTS=100000 CAIRN_KILLS=100 $(E2E) cql:: --include-ignored --nocapture --test-threads 1
+	CAIRN_STATEMENTS=100000 CAIRN_KILLS=100 $(E2E) cql:: --include-ignored --skip after_an_upgrade --nocapture --test-threads 1
 
 .PHONY: upgrade upgrade-protocols
 upgrade: server $(foreach commit,71792aac 0ef1e2fb,$(OLD_RELEASES)/$(commit)/cairn)
 	CAIRN_OLD_BIN=$(OLD_RELEASES)/71792aac/cairn $(E2E) catalog_leases::upgrade:: --ignored --nocapture --test-threads 1
-	CAIRN_OLD_BIN=$(OLD_RELEASES)/0ef1e2fb/cairn $(E2E) catalog_leases::upgrade::rolling_ --ignored --nocapture --test-threads 1
+	CAIRN_OLD_BIN=$(OLD_RELEASES)/0ef1e2fb/cairn $(E2E) catalog_leases::upgrade::rolling_ timestamps_only_after_an_upgrade --ignored --nocapture --test-threads 1
 
 # Each of these tests starts from the last commit that lacks one part of the protocol between instances.
 upgrade-protocols: server $(foreach commit,72988933 b8eb0740 2d5d1185,$(OLD_RELEASES)/$(commit)/cairn)

@@ -8,7 +8,7 @@ from typing import Any
 import psycopg
 from cassandra import InvalidRequest
 from cassandra.cluster import EXEC_PROFILE_DEFAULT, Cluster, ExecutionProfile, Session
-from cassandra.query import SimpleStatement
+from cassandra.query import SimpleStatement, Statement
 
 HOST, PORT = os.environ["CQL_HOST"], int(os.environ["CQL_PORT"])
 REPLICATION = "replication = {'class': 'SimpleStrategy', 'replication_factor': 1}"
@@ -41,7 +41,7 @@ def sql(text: str) -> Rows:
         return cursor.fetchall() if cursor.description else []
 
 
-def refused(session: Session, text: str, message: str, kind: type[Exception] = InvalidRequest) -> None:
+def refused(session: Session, text: str | Statement, message: str, kind: type[Exception] = InvalidRequest) -> None:
     try:
         session.execute(text)
     except kind as error:

@@ -72,7 +72,7 @@ def assignment() -> tuple[str, str, Callable[[Any], Any]]:
 class Table:
     """A table and its model. A row's marker is one of its cells."""
 
-    def __init__(self, name: str, signs: tuple[int, int], has_static: bool) -> None:
+    def __init__(self, name: str, signs: tuple[int, int], has_static: bool, options: str = "") -> None:
         self.name, self.signs, self.has_static = name, signs, has_static
         self.rows: dict[Key, dict[str, Cell]] = {}
         self.statics: dict[int, int | None] = {}
@@ -80,7 +80,7 @@ class Table:
         run(
             session,
             f"""CREATE TABLE {name} (p int, a int, b int, {"s int STATIC," * has_static} v int, l list<int>,
-            e set<int>, m map<int, int>, PRIMARY KEY (p, a, b)) WITH CLUSTERING ORDER BY (a {a}, b {b})""",
+            e set<int>, m map<int, int>, PRIMARY KEY (p, a, b)) WITH CLUSTERING ORDER BY (a {a}, b {b}) {options}""",
         )
 
     def cell(self, key: Key, column: str) -> Cell:
@@ -177,8 +177,6 @@ class Table:
         clauses += f" PER PARTITION LIMIT {per_partition}" * bool(per_partition) + f" LIMIT {limit}" * bool(limit)
         text = f"SELECT {columns} FROM {self.name}{clauses} ALLOW FILTERING"
         found = run(session, text, page)
-        if named is None and not limit:
-            found.sort(key=lambda row: ring.index(row[0]))
         equal(found, [row for rows in partitions for row in rows[:per_partition]][:limit], f"{text} in pages of {page}")
 
 
@@ -187,6 +185,7 @@ def using(ttl: int | None) -> str:
 
 
 tables = [Table("plain", (1, 1), False), Table("mixed", (1, -1), True), Table("backward", (-1, 1), False)]
+tables.append(Table("untimed", (1, 1), True, "AND write_timestamps = false"))
 count = int(os.environ["CAIRN_STATEMENTS"])
 for _ in range(count):
     step = rng.randrange(10)
@@ -195,7 +194,8 @@ for _ in range(count):
     elif step == 3:
         rng.choice(tables).conditional_write()
     else:
-        texts, effects = zip(*(rng.choice(tables).write() for _ in range(4 if step == 4 else 1)))
+        # timestamp_model.py has the batches that write a row several times.
+        texts, effects = zip(*(table.write() for table in rng.sample(tables, 4 if step == 4 else 1)))
         run(session, f"BEGIN BATCH {' '.join(texts)} APPLY BATCH" if step == 4 else texts[0])
         for apply in effects:
             apply()

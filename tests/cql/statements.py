@@ -11,7 +11,7 @@ from cassandra import AlreadyExists
 from cassandra.concurrent import execute_concurrent_with_args
 from cassandra.murmur3 import murmur3
 from cassandra.protocol import SyntaxException
-from cassandra.query import UNSET_VALUE, BatchStatement
+from cassandra.query import UNSET_VALUE, BatchStatement, BatchType, SimpleStatement
 from cassandra.util import Date, Duration, Time, uuid_from_time
 from checks import check, equal, main
 from common import connect, eventually, refused, run, sql
@@ -189,24 +189,39 @@ def concurrent_increments_all_count() -> None:
     run(session, "CREATE TABLE counts (k int PRIMARY KEY, n counter)")
     add = session.prepare("UPDATE counts SET n = n + ? WHERE k = ?")
     execute_concurrent_with_args(session, add, [(2, at % 3) for at in range(150)], concurrency=50)
-    expect("UPDATE counts SET n -= 1 WHERE k = 0; SELECT n FROM counts", (99,), (100,), (100,))
+    expect("UPDATE counts SET n -= 1 WHERE k = 0; SELECT n FROM counts", (100,), (99,), (100,))
     refused(session, "UPDATE counts SET n = 1 WHERE k = 0", "counter")
+    run(session, "CREATE TABLE uncounted (k int PRIMARY KEY)")
+    count, other = "UPDATE counts SET n += 1 WHERE k = 0", "INSERT INTO uncounted (k) VALUES (1)"
+    for kind, texts, message in [
+        ("", [count], "counter statement in a logged batch"),
+        ("COUNTER", [count, other], "non-counter statement in a counter batch"),
+        ("UNLOGGED", [other, count], "cannot exist in the same batch"),
+    ]:
+        refused(session, f"BEGIN {kind} BATCH {' '.join(texts)} APPLY BATCH", message)
+        batch = BatchStatement(getattr(BatchType, kind or "LOGGED"))
+        batch.add_all(texts, [()] * len(texts))
+        refused(session, batch, message)
+    expect(f"BEGIN COUNTER BATCH {count} {count} APPLY BATCH; SELECT n FROM counts WHERE k = 0", (101,))
 
 
 @check
-def tokens_are_cassandras_and_order_limited_scans() -> None:
+def tokens_are_cassandras_and_order_scans() -> None:
     run(session, "CREATE TABLE ring (a blob, b int, PRIMARY KEY ((a, b)))")
     insert, batch = session.prepare("INSERT INTO ring (a, b) VALUES (?, ?)"), BatchStatement()
     keys = [(random.Random(at).randbytes(at % 40), at) for at in range(1100)]
     batch.add_all([insert] * len(keys), keys)
     session.execute(batch)
     tokens = sorted((murmur3(insert.bind(key).routing_key),) for key in keys)
-    equal(sorted(run(session, "SELECT token(a, b) FROM ring")), tokens)
+    refused(session, "SELECT DISTINCT a FROM ring", "all the partition key columns (missing b)")
+    expect("SELECT DISTINCT b FROM ring WHERE a = 0x AND b = 0", (0,))
     read = "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_user_tables WHERE relname = 'ring'"
     for has_index in [True, False]:
+        equal(run(session, "SELECT token(a, b) FROM ring", page=700), tokens)
         before = sql(read)[0][0]
         expect("SELECT token(a, b) FROM ring LIMIT 3", *tokens[:3])
         expect(f"SELECT token(a, b) FROM ring WHERE token(a, b) > {tokens[500][0]} LIMIT 2", *tokens[501:503])
+        expect(f"SELECT count(*) FROM ring WHERE token(a, b) > {tokens[-4][0]}", (3,))
         equal(sql(read)[0][0] - before < 500, has_index, "the scans read few rows")
         sql("DROP INDEX IF EXISTS statements.ring_cairn_cql_token_a_b_idx")
     expect(
@@ -214,6 +229,30 @@ def tokens_are_cassandras_and_order_limited_scans() -> None:
         (1100, 0, 1099, 604450, 549, 549.5),
     )
     expect("TRUNCATE ring; SELECT count(b), sum(b), max(b) FROM ring", (0, 0, None))
+
+
+@check
+def a_scan_continues_from_the_token_of_its_last_key() -> None:
+    # A double has no token index.
+    for name, key, primary in [("single", "int", "k"), ("wide", "int", "k, c"), ("unindexed", "double", "k")]:
+        run(session, f"CREATE TABLE {name} (k {key}, c int, PRIMARY KEY ({primary}))")
+        inserts = " ".join(f"INSERT INTO {name} (k, c) VALUES ({k}, 0)" for k in range(50))
+        run(session, f"BEGIN BATCH {inserts} APPLY BATCH")
+        keys: list[int] = []
+        for _ in range(5):
+            rest = f"WHERE token(k) > token({keys[-1]})" if keys else ""
+            page = session.execute(SimpleStatement(f"SELECT k FROM {name} {rest}", fetch_size=10))
+            keys += [row.k for row in page.current_rows]
+        equal(sorted(keys), list(range(50)), name)
+        expect(f"SELECT k, count(*) FROM {name}", (keys[0], 50))
+
+
+@check
+def in_with_one_value_fixes_a_column_for_order_by() -> None:
+    run(session, "CREATE TABLE fixed (a int, b int, c int, PRIMARY KEY (a, b, c))")
+    run(session, "INSERT INTO fixed (a, b, c) VALUES (0, 0, 1); INSERT INTO fixed (a, b, c) VALUES (0, 0, 2)")
+    expect("SELECT c FROM fixed WHERE a = 0 AND b IN (0) ORDER BY c DESC", (2,), (1,))
+    refused(session, "SELECT c FROM fixed WHERE a = 0 AND b IN (0, 1) ORDER BY c", "declared order")
 
 
 @check
@@ -246,7 +285,11 @@ def indexes_allow_their_filters() -> None:
         refused(session, f"SELECT k FROM indexed WHERE {condition}", "ALLOW FILTERING")
         expect(f"CREATE INDEX ON indexed ({target}); SELECT k FROM indexed WHERE {condition}", (2,))
     refused(session, "ALTER TABLE indexed DROP v", "indexed_v_idx")
-    run(session, "DROP INDEX indexed_v_idx; ALTER TABLE indexed DROP v")
+    built = (
+        """SELECT index_name FROM system."IndexInfo" WHERE table_name = 'statements' AND index_name = 'indexed_v_idx'"""
+    )
+    expect(built, ("indexed_v_idx",))
+    expect(f"DROP INDEX indexed_v_idx; ALTER TABLE indexed DROP v; {built}")
 
 
 @check
@@ -287,8 +330,6 @@ def sql_and_cql_share_tables() -> None:
 def invalid_and_unsupported_statements_say_why() -> None:
     run(session, "CREATE TABLE t (p text, c int, v tinyint, PRIMARY KEY (p, c))")
     for text, message in [
-        ("INSERT INTO t (p, c) VALUES ('a', 1) USING TIMESTAMP 1", "USING TIMESTAMP"),
-        ("SELECT writetime(v) FROM t", "writetime"),
         ("CREATE MATERIALIZED VIEW w AS SELECT * FROM t", "MATERIALIZED VIEW"),
         ("CREATE FUNCTION f() RETURNS int", "CREATE FUNCTION"),
         ("DELETE v FROM t WHERE p = 'a'", "Range deletions are not supported for specific columns"),

@@ -13,11 +13,12 @@
 //!
 //! - No reply is sent before the commits that it depends on are durable.
 //! - A connection's writes to one partition commit in the order of their frames. Other requests may overtake each other.
+//! - A table holds only live cells. A deletion removes older cells at once, and its tombstone rejects later writes.
 //! - Values reach SQL only as parameters. Names, comments and passwords in DDL are quoted.
 //!
 //! ## Modules, in reading order
 //!
-//! `schema` (definitions and their cache), `storage` (rows and cell expiry), `expr`, `budget`, `restrictions`, `select`,
+//! `schema` (definitions and their cache), `storage` (rows, cell expiry and tombstones), `expr`, `budget`, `restrictions`, `select`,
 //! `write`, `plan`, `commands`, `system` (the tables that drivers read), `connection`, `cluster`, `purge`, `server`.
 //! Everything but long expressions runs on the primary core.
 

@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use cairn_cql_protocol::ast::{Command, Statement};
+use cairn_cql_protocol::ast::{BatchKind, Command, Statement};
 use cairn_cql_protocol::parser::parse;
 use cairn_cql_protocol::request::{Argument, Call};
 use cairn_cql_protocol::response::{Metadata, Response};
@@ -36,7 +36,7 @@ pub(crate) enum Action {
     Select(Box<Select>),
     Write {
         writes: Vec<Write>,
-        is_batch: bool,
+        batch: Option<BatchKind>,
     },
     /// With the keyspace of its unqualified names.
     Command(Box<Command>, String),
@@ -52,12 +52,12 @@ impl Plan {
                 let (keyspace, table) = (names.keyspace_of(&select.table)?, names.table(&select.table)?);
                 Action::Select(Select::bind(&mut Binder::new(keyspace, table, &mut inputs), table, &select)?.into())
             }
-            Statement::Write { writes, is_batch } => {
+            Statement::Write { writes, batch } => {
                 let bound = writes.iter().map(|write| {
                     let (keyspace, table) = (names.keyspace_of(&write.table)?, names.table(&write.table)?);
                     Write::bind(&mut Binder::new(keyspace, table, &mut inputs), table, write)
                 });
-                Action::Write { writes: bound.collect::<Result<_>>()?, is_batch }
+                Action::Write { writes: bound.collect::<Result<_>>()?, batch }
             }
             Statement::Command(command) => Action::Command(command, names.current.to_owned()),
         };

@@ -80,6 +80,14 @@ impl Predicate {
         matches!(self.operator, Operator::Equal | Operator::In)
     }
 
+    /// Returns whether this is `=`, or `IN` with one term.
+    pub(crate) fn has_one_value(&self) -> bool {
+        match (self.operator, &self.right) {
+            (Operator::In, Term::Compose(_, terms)) => terms.len() == 1,
+            (operator, _) => operator == Operator::Equal,
+        }
+    }
+
     fn starts_at(&self, column: usize) -> bool {
         matches!(self.subject, Subject::Column | Subject::Tuple) && self.columns.start == column
     }

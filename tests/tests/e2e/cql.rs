@@ -60,8 +60,8 @@ fn python(name: &str) -> Command {
     command
 }
 
-fn model() -> Command {
-    let mut command = python("model");
+fn model(name: &str) -> Command {
+    let mut command = python(name);
     command.env("CAIRN_SEED", seed().to_string()).env("CAIRN_STATEMENTS", number("CAIRN_STATEMENTS", 600).to_string());
     command
 }
@@ -79,13 +79,65 @@ fn statements_give_the_expected_answers() {
 #[test]
 fn random_statements_equal_a_model() {
     let (server, address) = start(Server::prepare(&["instance.durability=none"]));
-    run(&server, address, model());
+    run(&server, address, model("model"));
+}
+
+#[test]
+fn the_last_write_wins() {
+    let (server, address) = start(Server::prepare(&["instance.durability=none"]));
+    run(&server, address, python("timestamps"));
+    run(&server, address, model("timestamp_model"));
+}
+
+#[test]
+fn the_last_write_wins_on_shards() {
+    let (server, address) = start(Server::prepare(&["instance.cores=2", "instance.shard_per_core=on"]));
+    run(&server, address, python("timestamps"));
+}
+
+#[test]
+#[ignore = "make upgrade"]
+fn tables_get_write_timestamps_only_after_an_upgrade() {
+    let old = std::env::var_os("CAIRN_OLD_BIN").expect("CAIRN_OLD_BIN names the earlier release");
+    let (mut cluster, address) = (Cluster::default(), SocketAddr::from(([127, 0, 0, 1], free_port())));
+    for _ in 0..3 {
+        let mut instance = cluster.another(3);
+        instance.set_program(old.clone().into());
+        cluster.admit(instance);
+    }
+    cluster.until("All is well");
+    let upgrade = |cluster: &mut Cluster, instance: usize| {
+        cluster.instances[instance].terminate();
+        cluster.instances[instance].set_program(cairn_tests::server::binary());
+        cluster.instances[instance].restart().unwrap();
+        cluster.until("All is well");
+    };
+    let lead = |cluster: &Cluster, name: &str| {
+        eventually(90, "the instance leads", || cluster.ask(0, &["transfer-leadership", name]).is_ok());
+    };
+    let succeeds = |text: &str| eventually(60, text, || RawClient::log_in(address).error_code(text).is_none());
+    cluster.instances[2].set_parameter("instance.cql.listen", &address.to_string());
+    upgrade(&mut cluster, 2);
+    succeeds(KEYSPACE);
+    // The first leader runs the earlier release, and the second this one.
+    for leader in ["default_1_1", "default_1_3"] {
+        lead(&cluster, leader);
+        succeeds(&format!("CREATE TABLE IF NOT EXISTS k.{leader} (p int PRIMARY KEY, v int)"));
+        succeeds(&format!("INSERT INTO k.{leader} (p, v) VALUES (1, 1)"));
+        let mut client = RawClient::log_in(address);
+        assert!(client.error_code(&format!("ALTER TABLE k.{leader} WITH write_timestamps = true")).is_some());
+        assert_eq!(client.error_code(&format!("SELECT writetime(v) FROM k.{leader}")), Some(INVALID));
+    }
+    upgrade(&mut cluster, 0);
+    upgrade(&mut cluster, 1);
+    succeeds("ALTER TABLE k.default_1_1 WITH write_timestamps = true");
+    succeeds("SELECT writetime(v) FROM k.default_1_1");
 }
 
 #[test]
 fn tables_are_distributed_over_a_tier() {
     let (server, address) = start(Server::prepare(&["instance.cores=2", "instance.shard_per_core=on"]));
-    run(&server, address, model());
+    run(&server, address, model("model"));
     let placement = "select distinct tier, distributed_by from cairn_table where schemaname = 'model'";
     assert_eq!(server.connect().ok(placement).text(), "cores,{p}");
     run(&server, address, python("statements"));
@@ -193,7 +245,9 @@ fn tables_of_released_versions_open_and_survive_a_dump() {
         server.connect().ok("drop schema stored cascade");
         let restored = server.psql(&["-v", "ON_ERROR_STOP=1", "-f", dump.path().to_str().unwrap()]);
         assert!(restored.status.success(), "{restored:?}");
-        run(&server, address, python("fixture"));
+        let mut conversion = python("fixture");
+        conversion.arg("convert");
+        run(&server, address, conversion);
     }
 }
 
@@ -266,6 +320,7 @@ fn dropping_a_role_passes_on_only_plain_cql_objects() {
     sql.ok("create function f(int) returns int immutable return $1; create domain d as int check (value > 0);
         create function g() returns trigger language plpgsql as 'begin return new; end';
         alter schema k owner to temp; alter table k.t owner to temp; alter table k.t$static owner to temp;
+        alter table k.t$tombstones owner to temp;
         alter domain k.u$type owner to temp; alter default privileges for role temp grant select on tables to public");
     for (plant, remove) in [
         ("create function k.who() returns name security definer return current_user", "drop function k.who"),
@@ -291,7 +346,7 @@ fn dropping_a_role_passes_on_only_plain_cql_objects() {
     cql.ok("DROP ROLE IF EXISTS temp");
     assert_eq!(
         sql.ok("select tableowner, count(*) from pg_tables where schemaname = 'k' group by 1").text(),
-        "postgres,2"
+        "postgres,3"
     );
 }
 

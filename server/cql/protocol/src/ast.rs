@@ -17,9 +17,16 @@ pub enum Statement {
     /// One write, or the writes of a batch.
     Write {
         writes: Vec<Write>,
-        is_batch: bool,
+        batch: Option<BatchKind>,
     },
     Command(Box<Command>),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum BatchKind {
+    Logged,
+    Unlogged,
+    Counter,
 }
 
 /// A statement without bind markers.
@@ -139,9 +146,16 @@ pub struct Select {
 pub struct Write {
     pub table: Name,
     pub action: Action,
-    pub ttl: Option<Expr>,
+    pub using: Using,
     pub relations: Vec<Relation>,
     pub condition: Option<Condition>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Using {
+    pub ttl: Option<Expr>,
+    /// The statement's own, or that of its batch.
+    pub timestamp: Option<Expr>,
 }
 
 #[derive(Clone, Debug)]

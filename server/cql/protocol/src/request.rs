@@ -1,6 +1,7 @@
-//! The bodies of requests. Consistency levels and client timestamps are validated and discarded, because every request
-//! is a serializable transaction.
+//! The bodies of requests. Consistency levels are validated and discarded, because every request is a serializable
+//! transaction.
 
+use crate::ast::BatchKind;
 use crate::error::{Error, Result};
 use crate::frame::{FLAG_CUSTOM_PAYLOAD, Header, Reader};
 
@@ -29,12 +30,12 @@ pub enum Control<'a> {
     Register(Vec<&'a str>),
 }
 
-/// A request that needs a session.
+/// A request that needs a session. Its `timestamp` is the default for its writes.
 #[derive(Debug)]
 pub enum Request<'a> {
     Prepare(&'a str),
-    Execute(Call<'a>, Paging<'a>),
-    Batch(Vec<Call<'a>>),
+    Execute { call: Call<'a>, paging: Paging<'a>, timestamp: Option<i64> },
+    Batch { calls: Vec<Call<'a>>, kind: BatchKind, timestamp: Option<i64> },
 }
 
 /// A statement with the values of its bind markers.
@@ -125,14 +126,16 @@ fn execute<'a>(source: Source<'a>, body: &mut Reader<'a>) -> Result<Request<'a>>
     if flags & HAS_PAGING_STATE != 0 {
         paging.state = body.bytes()?.filter(|state| !state.is_empty());
     }
-    skip_write_options(flags, body)?;
-    Ok(Request::Execute(Call { source, arguments, names }, paging))
+    Ok(Request::Execute { call: Call { source, arguments, names }, paging, timestamp: timestamp(flags, body)? })
 }
 
 fn batch<'a>(body: &mut Reader<'a>) -> Result<Request<'a>> {
-    if let kind @ 3.. = body.byte()? {
-        return Err(unexpected("batch type", kind));
-    }
+    let kind = match body.byte()? {
+        0 => BatchKind::Logged,
+        1 => BatchKind::Unlogged,
+        2 => BatchKind::Counter,
+        kind => return Err(unexpected("batch type", kind)),
+    };
     let calls = body.list(|body| {
         let source = match body.byte()? {
             0 => Source::Text(body.long_string()?),
@@ -142,8 +145,7 @@ fn batch<'a>(body: &mut Reader<'a>) -> Result<Request<'a>> {
         Ok(Call { source, arguments: body.list(argument)?, names: Vec::new() })
     })?;
     skip_consistency(body)?;
-    skip_write_options(body.byte()?, body)?;
-    Ok(Request::Batch(calls))
+    Ok(Request::Batch { calls, kind, timestamp: timestamp(body.byte()?, body)? })
 }
 
 fn argument<'a>(body: &mut Reader<'a>) -> Result<Argument<'a>> {
@@ -162,12 +164,13 @@ fn skip_consistency(body: &mut Reader<'_>) -> Result<()> {
     }
 }
 
-fn skip_write_options(flags: u8, body: &mut Reader<'_>) -> Result<()> {
+/// Reads the last options of a request, and returns its default timestamp.
+fn timestamp(flags: u8, body: &mut Reader<'_>) -> Result<Option<i64>> {
     if flags & HAS_SERIAL_CONSISTENCY != 0 {
         skip_consistency(body)?;
     }
-    if flags & HAS_TIMESTAMP != 0 {
-        body.long()?;
+    match (flags & HAS_TIMESTAMP != 0).then(|| body.long()).transpose()? {
+        Some(i64::MIN) => Err(unexpected("timestamp", i64::MIN)),
+        timestamp => Ok(timestamp),
     }
-    Ok(())
 }

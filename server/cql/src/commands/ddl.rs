@@ -23,6 +23,8 @@ pub(super) struct Script {
     /// Whether new sharded tables use the default hash instead of tokens.
     pub(super) uses_default_hash: bool,
     pub(super) omits_token_index: bool,
+    /// Whether a new table has no write timestamps by default.
+    pub(super) omits_timestamps: bool,
 }
 
 pub(crate) async fn run(
@@ -32,15 +34,19 @@ pub(crate) async fn run(
     is_conditional: bool,
     current: &str,
 ) -> Result<Response> {
-    let (mut is_upgrading, mut retry) = (false, Retry::default());
+    let (mut refusals, mut retry) = (0, Retry::default());
     loop {
         let schema = cache::refresh(server, true).await?;
         let names = Namespace { schema: &schema, current };
         if is_conditional && is_done(ddl, names)? {
             return Ok(Response::void());
         }
-        let mut script =
-            Script { uses_default_hash: is_upgrading, omits_token_index: is_upgrading, ..Script::default() };
+        let mut script = Script {
+            omits_timestamps: refusals > 0,
+            uses_default_hash: refusals > 1,
+            omits_token_index: refusals > 1,
+            ..Script::default()
+        };
         let change = script.translate(session, ddl, names).await?;
         session.begin(Mode::ReadWrite);
         let outcome = script.commit_if_current(server, session, &schema, &change.keyspace).await;
@@ -50,13 +56,14 @@ pub(crate) async fn run(
                 cache::announce_change(server).await?;
                 return Ok(script.response(&change));
             }
-            // During a rolling upgrade, the leader refuses `distribution_hash` and the token index, or lacks them.
+            // During a rolling upgrade, the leader refuses or lacks write timestamps. An earlier one does the same with
+            // `distribution_hash` and the token index.
             Err(error)
-                if !is_upgrading
+                if refusals < 2
                     && matches!(ddl, Ddl::CreateTable(..))
                     && matches!(error.state(), "55000" | "22023" | "42883") =>
             {
-                is_upgrading = true;
+                refusals += 1;
             }
             Err(Error::Sql(error)) if retry.after(&error).await => {}
             Err(error) => return Err(error),
@@ -75,7 +82,7 @@ async fn check_unchanged(server: &Server, basis: &Schema, keyspace: &str) -> Res
 }
 
 pub(crate) async fn truncate(session: &mut Session, table: &Table) -> Result<Response> {
-    let statement = format!("TRUNCATE {}", comma_list(table.stores().map(|store| &store.name)));
+    let statement = format!("TRUNCATE {}", comma_list(table.sql_tables()));
     run_script(session, &[statement]).await.map(|()| Response::void())
 }
 
@@ -144,7 +151,12 @@ impl Script {
 
     fn response(&self, change: &SchemaChange) -> Response {
         let mut response = Response::schema_change(change);
-        if !self.ineffective_options.is_empty() {
+        if self.omits_timestamps {
+            response.warn(
+                "The table has no write timestamps, because an instance runs an earlier release. \
+                 After the upgrade, add them with ALTER TABLE ... WITH write_timestamps = true",
+            );
+        } else if !self.ineffective_options.is_empty() {
             let options = self.ineffective_options.join(", ");
             response.warn(&format!("These options are stored but have no effect: {options}"));
         }
@@ -184,7 +196,7 @@ impl Script {
                 .await
                 .and(changed("UPDATED", "TABLE", name)),
             Ddl::DropTable(name) => {
-                self.add(format!("DROP TABLE {}", comma_list(names.table(name)?.stores().map(|store| &store.name))));
+                self.add(format!("DROP TABLE {}", comma_list(names.table(name)?.sql_tables())));
                 changed("DROPPED", "TABLE", name)
             }
             Ddl::CreateIndex { name, table, column, part } => {

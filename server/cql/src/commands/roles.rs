@@ -20,7 +20,8 @@ const CQL_OBJECTS: &str = "WITH r AS (SELECT oid FROM pg_roles WHERE rolname::te
         WHERE typtype = 'd' AND typbasetype = 'jsonb'::regtype AND obj_description(t.oid, 'pg_type') LIKE 'CQL 1 %'
     UNION ALL SELECT format('TABLE %s.%I', c.relnamespace::regnamespace, c.relname), c.oid::text
         FROM pg_class c JOIN r ON r.oid = c.relowner
-        JOIN pg_class m ON m.relnamespace = c.relnamespace AND m.relname::text = replace(c.relname::text, '$static', '')
+        JOIN pg_class m ON m.relnamespace = c.relnamespace AND m.relname::text =
+            replace(replace(c.relname::text, '$static', ''), '$tombstones', '')
         WHERE c.relkind = 'r' AND obj_description(m.oid, 'pg_class') LIKE 'CQL 1 %'";
 
 /// Returns a row if SQL has given a table or domain something that can run code.
@@ -140,10 +141,10 @@ async fn privileges(
         Resource::AllKeyspaces => return Ok(vec![change(predefined_roles.to_owned())]),
         Resource::Table(name) => {
             let table = names.table(name)?;
-            for store in table.stores() {
-                require_grant_option(session, "table", &store.name, on_tables).await?;
+            for name in table.sql_tables() {
+                require_grant_option(session, "table", name, on_tables).await?;
             }
-            statements.push(change(format!("{on_tables} ON {}", comma_list(table.stores().map(|store| &store.name)))));
+            statements.push(change(format!("{on_tables} ON {}", comma_list(table.sql_tables()))));
             &table.keyspace
         }
         Resource::Keyspace(name) => {

@@ -9,6 +9,7 @@ use super::ddl::{Script, check_name};
 use crate::schema::definition::{ColumnDefinition, IndexDefinition, TableDefinition, to_comment};
 use crate::schema::{Keyspace, Origin, Table, options};
 use crate::sql::{comma_list, literal, qualified, query, text};
+use crate::storage::tombstones::TombstoneStore;
 use crate::storage::{EXPIRES, Field, PURGE_AT, Store, field_list};
 use crate::{Error, Result, Type, invalid};
 
@@ -18,7 +19,11 @@ const DEFAULT_TIER: &str = "SELECT min(name) FROM pg_catalog._pico_tier WHERE NO
 const HAS_TOKEN_HASH: &str = "SELECT 1 FROM pg_catalog.pg_class \
                               WHERE oid = pg_catalog.to_regclass($1) AND 'distribution_hash=cassandra' = ANY (reloptions)";
 const GRANTS: &str = "SELECT privilege_type, CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END \
+                      || CASE WHEN is_grantable THEN ' WITH GRANT OPTION' ELSE '' END \
                       FROM pg_catalog.pg_class c, pg_catalog.aclexplode(relacl) WHERE c.oid = pg_catalog.to_regclass($1)";
+
+/// Fails on a catalog leader of an earlier release, which would accept write timestamps without checking the cluster version.
+const REQUIRE_FORMAT_2: &str = "SELECT pg_catalog.cairn_cql_format()";
 
 fn declaration(field: &Field) -> String {
     let (ty, suffix) = field.ty.element().map_or((field.ty, ""), |element| (element, "[]"));
@@ -48,28 +53,56 @@ impl Script {
             return Err(Error::AlreadyExists { keyspace: keyspace.name.clone(), table: name.to_owned() });
         }
         check_name(name)?;
-        self.ineffective_options = options::check_table(&declared.options)?;
-        let table = Table::new(keyspace, name, Origin::Cql, TableDefinition::declare(keyspace, declared)?, &[])?;
+        let mut definition = TableDefinition::declare(keyspace, declared)?;
+        let has_counters = definition.columns.iter().any(|column| column.ty == Type::Counter.to_string());
+        definition.has_timestamps =
+            options::take_write_timestamps(&mut definition.options)?.unwrap_or(!has_counters && !self.omits_timestamps);
+        self.ineffective_options = options::check_table(&definition.options)?;
+        let table = Table::new(keyspace, name, Origin::Cql, definition, &[])?;
         let placement = placement(session, keyspace, &table).await?;
         table.stores().for_each(|store| self.create_store(store, &placement));
+        if let Some(tombstones) = &table.tombstones {
+            self.create_tombstones(&table, tombstones, &placement)?;
+        }
         self.store_definition(&table, &table.definition)
     }
 
-    fn create_store(&mut self, store: &Store, placement: &str) {
-        let (name, key) = (&store.name, field_list(store.key_fields()));
+    /// Creates a table with expiring rows. Its first `required` fields are never null.
+    fn create_sql_table(&mut self, name: &str, fields: &[Field], key: &[Field], required: usize, placement: &str) {
         let hash = if placement.is_empty() || self.uses_default_hash { "" } else { ", distribution_hash = cassandra" };
-        let constraint = |at: usize| if at < store.identifying_fields().len() { " NOT NULL" } else { "" };
-        let columns =
-            comma_list(store.fields.iter().enumerate().map(|(at, field)| declaration(field) + constraint(at)));
+        let constraint = |at: usize| if at < required { " NOT NULL" } else { "" };
+        let columns = comma_list(fields.iter().enumerate().map(|(at, field)| declaration(field) + constraint(at)));
+        let key = field_list(key);
         self.add(format!(
             "CREATE TABLE {name} ({columns}, PRIMARY KEY ({key})) USING vinyl {placement} WITH (expires = '{EXPIRES}'{hash})"
         ));
+    }
+
+    fn index_deadline(&mut self, table: &str, column: &str) {
+        self.add(format!("CREATE INDEX ON {table} ({column}) WHERE {column} IS NOT NULL"));
+    }
+
+    fn create_store(&mut self, store: &Store, placement: &str) {
+        let name = &store.name;
+        self.create_sql_table(name, &store.fields, store.key_fields(), store.identifying_fields().len(), placement);
         if let Some((token, partition_key)) = store.token_order().filter(|_| !self.omits_token_index) {
             self.add(format!("CREATE INDEX ON {name} ({token}, {partition_key})"));
         }
-        for column in [EXPIRES, PURGE_AT] {
-            self.add(format!("CREATE INDEX ON {name} ({column}) WHERE {column} IS NOT NULL"));
+        self.index_deadline(name, EXPIRES);
+        self.index_deadline(name, PURGE_AT);
+    }
+
+    fn create_tombstones(&mut self, table: &Table, tombstones: &TombstoneStore, placement: &str) -> Result<()> {
+        if table.has_counters {
+            return Err(Error::unsupported("write_timestamps on a counter table"));
         }
+        let TombstoneStore { name, fields, .. } = tombstones;
+        // SQL may have dropped an earlier table of this name, but not its tombstones.
+        self.add(format!("DROP TABLE IF EXISTS {name}"));
+        self.create_sql_table(name, fields, tombstones.key_fields(), fields.len(), placement);
+        self.index_deadline(name, EXPIRES);
+        self.add(REQUIRE_FORMAT_2.to_owned());
+        Ok(())
     }
 
     fn store_definition(&mut self, table: &Table, definition: &TableDefinition) -> Result<()> {
@@ -92,18 +125,32 @@ impl Script {
         for (before, after) in old.stores().zip(new.stores()) {
             self.alter_store(before, after);
         }
-        match (&old.statics, &new.statics) {
-            (Some(store), None) => self.add(format!("DROP TABLE {}", store.name)),
-            (None, Some(store)) => {
-                self.omits_token_index = !old.has_token_index;
-                self.uses_default_hash = query(session, HAS_TOKEN_HASH, &[old.rows.name.as_str()]).await?.is_empty();
-                self.create_store(store, &placement(session, keyspace, &new).await?);
-                self.add(format!("ALTER TABLE {} OWNER TO {}", store.name, quote_identifier(&old.owner)));
-                for grant in query(session, GRANTS, &[old.rows.name.as_str()]).await?.iter() {
-                    self.add(format!("GRANT {} ON {} TO {}", text(&grant[0]), store.name, text(&grant[1])));
-                }
+        if let Some((before, after)) = old.tombstones.as_ref().zip(new.tombstones.as_ref()) {
+            self.rename_fields(&before.name, &before.fields, &after.fields);
+        }
+        let only_in = |table: &Table, other: &Table| -> Vec<String> {
+            table.sql_tables().filter(|name| other.sql_tables().all(|own| own != *name)).cloned().collect()
+        };
+        only_in(old, &new).iter().for_each(|name| self.add(format!("DROP TABLE {name}")));
+        let added = only_in(&new, old);
+        if added.is_empty() {
+            return Ok(());
+        }
+        self.omits_token_index = !old.has_token_index;
+        self.uses_default_hash = query(session, HAS_TOKEN_HASH, &[old.rows.name.as_str()]).await?.is_empty();
+        let placement = placement(session, keyspace, &new).await?;
+        if let (None, Some(store)) = (&old.statics, &new.statics) {
+            self.create_store(store, &placement);
+        }
+        if let (None, Some(tombstones)) = (&old.tombstones, &new.tombstones) {
+            self.create_tombstones(&new, tombstones, &placement)?;
+        }
+        let grants = query(session, GRANTS, &[old.rows.name.as_str()]).await?;
+        for name in added {
+            self.add(format!("ALTER TABLE {name} OWNER TO {}", quote_identifier(&old.owner)));
+            for grant in grants.iter() {
+                self.add(format!("GRANT {} ON {name} TO {}", text(&grant[0]), text(&grant[1])));
             }
-            _ => {}
         }
         Ok(())
     }
@@ -143,28 +190,31 @@ impl Script {
                 }
             }
             Alteration::Options(changed) => {
-                self.ineffective_options = options::check_table(changed)?;
-                definition.options.extend(changed.clone());
+                let mut changed = changed.clone();
+                definition.has_timestamps =
+                    options::take_write_timestamps(&mut changed)?.unwrap_or(definition.has_timestamps);
+                self.ineffective_options = options::check_table(&changed)?;
+                definition.options.extend(changed);
             }
         }
         Ok(definition)
     }
 
-    fn alter_store(&mut self, old: &Store, new: &Store) {
-        let mut alter = |action: String| self.add(format!("ALTER TABLE {} {action}", old.name));
-        for (old, new) in old.identifying_fields().iter().zip(&new.fields).filter(|(old, new)| old.name != new.name) {
-            alter(format!("RENAME COLUMN {} TO {}", old.name, new.name));
+    fn rename_fields(&mut self, table: &str, old: &[Field], new: &[Field]) {
+        for (old, new) in old.iter().zip(new).filter(|(old, new)| old.name != new.name) {
+            self.add(format!("ALTER TABLE {table} RENAME COLUMN {} TO {}", old.name, new.name));
         }
-        let only_in = |store: &Store, other: &Store| -> Vec<Field> {
-            store
-                .columns
-                .iter()
-                .filter(|column| other.columns.iter().all(|own| own.name != column.name))
-                .map(Field::of)
-                .collect()
-        };
-        only_in(old, new).iter().for_each(|field| alter(format!("DROP COLUMN {}", field.name)));
-        only_in(new, old).iter().for_each(|field| alter(format!("ADD COLUMN {}", declaration(field))));
+    }
+
+    fn alter_store(&mut self, old: &Store, new: &Store) {
+        self.rename_fields(&old.name, old.identifying_fields(), &new.fields);
+        let lacks = |store: &Store, field: &Field| store.value_fields().iter().all(|own| own.name != field.name);
+        for field in old.value_fields().iter().filter(|field| lacks(new, field)) {
+            self.add(format!("ALTER TABLE {} DROP COLUMN {}", old.name, field.name));
+        }
+        for field in new.value_fields().iter().filter(|field| lacks(old, field)) {
+            self.add(format!("ALTER TABLE {} ADD COLUMN {}", old.name, declaration(field)));
+        }
     }
 
     pub(super) fn create_index(&mut self, table: &Table, index: IndexDefinition) -> Result<()> {

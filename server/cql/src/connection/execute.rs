@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use cairn_cql_protocol::ast::Command;
+use cairn_cql_protocol::ast::{BatchKind, Command};
 use cairn_cql_protocol::request::{Call, Request, Source};
 use cairn_cql_protocol::response::Response;
 use cairn_sql_access::Session;
@@ -38,26 +38,28 @@ impl Execution<'_> {
             None => Box::pin(cache::refresh(server, reloads_schema || version.is_some())).await?,
         };
         let (mut bytes, mut charge) = (0, MemoryCharge::default());
-        let (call, paging) = match request {
+        let (call, paging, timestamp) = match request {
             Request::Prepare(text) => {
                 return server
                     .prepared
                     .prepare(text, Namespace { schema: &schema, current: &client.keyspace.borrow() });
             }
-            Request::Batch(calls) => {
+            Request::Batch { calls, kind, timestamp } => {
                 let mut bound = Vec::with_capacity(calls.len());
                 for call in &calls {
                     bound.push(self.bind(call, &schema, &mut bytes).await?);
                     self.budget.hold(&mut charge, bytes)?;
                     self.budget.pause().await?;
                 }
-                return self.write(session, &bound, true).await;
+                return self.write(session, &bound, Some(kind), timestamp).await;
             }
-            Request::Execute(call, paging) => (self.bind(&call, &schema, &mut bytes).await?, paging),
+            Request::Execute { call, paging, timestamp } => {
+                (self.bind(&call, &schema, &mut bytes).await?, paging, timestamp)
+            }
         };
         self.budget.hold(&mut charge, bytes)?;
         match &call.0.action {
-            Action::Write { is_batch, .. } => self.write(session, std::slice::from_ref(&call), *is_batch).await,
+            Action::Write { batch, .. } => self.write(session, std::slice::from_ref(&call), *batch, timestamp).await,
             Action::Select(select) => {
                 self.turn.wait(0).await;
                 session.set_command("CQL SELECT");
@@ -91,8 +93,14 @@ impl Execution<'_> {
         Ok((plan, arguments))
     }
 
-    async fn write(&mut self, session: &mut Session, calls: &[BoundCall], is_batch: bool) -> Result<Response> {
-        let mut set = WriteSet::default();
+    async fn write(
+        &mut self,
+        session: &mut Session,
+        calls: &[BoundCall],
+        batch: Option<BatchKind>,
+        timestamp: Option<i64>,
+    ) -> Result<Response> {
+        let mut set = WriteSet::new(batch);
         for (plan, arguments) in calls {
             let Action::Write { writes, .. } = &plan.action else {
                 invalid!("Invalid statement in batch: only UPDATE, INSERT and DELETE statements are allowed")
@@ -103,8 +111,8 @@ impl Execution<'_> {
         }
         self.turn.wait(set.partition_mask()).await;
         self.is_write = true;
-        session.set_command(if is_batch { "CQL BATCH" } else { "CQL WRITE" });
-        set.commit(session, is_batch).await
+        session.set_command(if batch.is_some() { "CQL BATCH" } else { "CQL WRITE" });
+        set.commit(session, timestamp).await
     }
 
     async fn command(&mut self, session: &mut Session, command: &Command, names: Namespace<'_>) -> Result<Response> {

@@ -1,4 +1,5 @@
-//! Keeps a connection's writes to one partition in order. In Cassandra, the driver's timestamps do that.
+//! Keeps a connection's writes to one partition in order. Timestamps do that only if the table stores them,
+//! and not for conditions and appends to lists.
 //!
 //! A request takes its place when it leaves the queue, and blocks all later writes until its partitions are known.
 

@@ -256,7 +256,7 @@ pub(crate) fn label(expr: &Expr) -> String {
         Expr::Tuple(items) => format!("({})", list(items)),
         Expr::Call(name, arguments) => match name.as_str() {
             "count" if arguments.is_empty() => name.clone(),
-            "ttl" => format!("ttl({})", list(arguments)),
+            "ttl" | "writetime" => format!("{name}({})", list(arguments)),
             "-" => format!("-{}", list(arguments)),
             _ => format!("system.{name}({})", list(arguments)),
         },

@@ -10,7 +10,7 @@ use cairn_cql_protocol::value::{self, MILLIS_PER_DAY, uuid_ticks};
 
 use super::aggregate::Aggregate;
 use super::{Binder, Term, numbers};
-use crate::{Error, Result, Type, Value, invalid, now_millis, unix_time};
+use crate::{Result, Type, Value, invalid, now_millis, unix_time};
 
 /// From 1582-10-15, the epoch of UUIDs, to 1970, in units of 100 ns.
 const UUID_EPOCH_TICKS: i64 = 122_192_928_000_000_000;
@@ -27,20 +27,28 @@ impl Binder<'_> {
             ("currentdate", []) => volatile(Type::Date, || Value::Int(now_millis() / MILLIS_PER_DAY)),
             ("currenttime", []) => volatile(Type::Time, || Value::Int(now_millis() % MILLIS_PER_DAY * 1_000_000)),
             ("token", _) => Ok((self.token(arguments)?, Type::BigInt)),
-            ("ttl", [Expr::Column(name)]) => {
-                let at = self.column(name)?;
-                if at < self.table.key_len || self.table.columns[at].is_multi_cell {
-                    invalid!("Cannot use selection function ttl on PRIMARY KEY part or non-frozen column {name}");
-                }
-                Ok((Term::Ttl(at), Type::Int))
+            ("ttl", [Expr::Column(name)]) => Ok((Term::Ttl(self.single_cell("ttl", name)?), Type::Int)),
+            ("writetime", [Expr::Column(name)]) => {
+                let at = self.single_cell("writeTime", name)?;
+                self.table.require_timestamps("writetime()").map(|()| (Term::WriteTime(at), Type::BigInt))
             }
-            ("writetime", _) => Err(Error::unsupported("writetime()")),
             (name @ "count", []) | (name @ ("count" | "min" | "max" | "sum" | "avg"), [_]) => {
                 self.aggregate(name, arguments.first())
             }
             (name, [operand]) => self.unary(name, operand, expected),
             _ => invalid!("Unknown function {name} with {} arguments", arguments.len()),
         }
+    }
+
+    /// Returns the position of the column that `ttl` or `writetime` describes.
+    fn single_cell(&mut self, function: &str, name: &str) -> Result<usize> {
+        let at = self.column(name)?;
+        if at < self.table.key_len {
+            invalid!("Cannot use selection function {function} on PRIMARY KEY part {name}");
+        } else if self.table.columns[at].is_multi_cell {
+            invalid!("Cannot use selection function {function} on non-frozen column {name}");
+        }
+        Ok(at)
     }
 
     fn unary(&mut self, name: &str, operand: &Expr, expected: Option<&Type>) -> Result<(Term, Type)> {

@@ -29,6 +29,7 @@ pub(crate) enum Term {
     Computed(usize),
     Column(usize),
     Ttl(usize),
+    WriteTime(usize),
     Aggregate(usize),
     /// See [`Value::compose`].
     Compose(Type, Vec<Term>),
@@ -66,6 +67,7 @@ impl Term {
             Self::Marker(at) | Self::Computed(at) => scope.arguments[*at].clone(),
             Self::Column(at) => scope.row.get(*at).map(|cell| cell.value.clone()).unwrap_or_default(),
             Self::Ttl(at) => scope.row.get(*at).map(|cell| cell.ttl(scope.now)).unwrap_or_default(),
+            Self::WriteTime(at) => scope.row.get(*at).map(Cell::write_time).unwrap_or_default(),
             Self::Aggregate(at) => scope.aggregates[*at].clone(),
             Self::Compose(ty, items) => Value::compose(ty, evaluate_operands(items, scope)?)?,
             Self::Call(function, operands) => {

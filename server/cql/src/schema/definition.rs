@@ -49,6 +49,9 @@ pub(crate) struct TableDefinition {
     pub(crate) columns: Vec<ColumnDefinition>,
     pub(crate) indexes: Vec<IndexDefinition>,
     pub(crate) options: Options,
+    /// Whether the table stores write timestamps and tombstones.
+    #[serde(default, rename = "write_timestamps")]
+    pub(crate) has_timestamps: bool,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -136,7 +139,7 @@ impl TableDefinition {
             columns[table.partition_key.len() + at].descending = *descending;
         }
         columns.extend(rest);
-        Ok(Self { columns, indexes: Vec::new(), options: table.options.clone() })
+        Ok(Self { columns, indexes: Vec::new(), options: table.options.clone(), has_timestamps: false })
     }
 }
 

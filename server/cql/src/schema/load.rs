@@ -12,7 +12,7 @@ use cairn_sql_types::{Datum, TypeId};
 use super::definition::{ColumnDefinition, TYPE_SUFFIX, TableDefinition, from_comment};
 use super::{Keyspace, Kind, Origin, Schema, Table, options};
 use crate::sql::{text, transact};
-use crate::storage::{EXPIRES, STATIC_SUFFIX, convert, sql_name};
+use crate::storage::{EXPIRES, STATIC_SUFFIX, TIMESTAMP, convert, sql_name, tombstones};
 use crate::{Result, cluster, digest, system};
 
 /// Each query returns text columns, starting with the schema's name.
@@ -97,7 +97,8 @@ fn add_tables(keyspaces: &mut BTreeMap<String, Keyspace>, tables: &Rows, attribu
             SqlColumn { name: text(&row[2]), number: text(&row[3]), ty: TypeId(text(&row[4]).parse().unwrap_or(0)) };
         columns.entry((text(&row[0]), text(&row[1]))).or_default().push(column);
     }
-    for row in tables.iter().filter(|row| !text(&row[1]).ends_with(STATIC_SUFFIX)) {
+    let is_auxiliary = |name: &str| name.ends_with(STATIC_SUFFIX) || name.ends_with(tombstones::SUFFIX);
+    for row in tables.iter().filter(|row| !is_auxiliary(text(&row[1]))) {
         if let Some(keyspace) = keyspaces.get_mut(text(&row[0]))
             && let Some(columns) = columns.get(&(text(&row[0]), text(&row[1])))
             && let Some(table) = table(keyspace, row, columns)
@@ -150,6 +151,8 @@ fn merge(
             definition.columns.extend(define(column, Kind::Regular));
         }
     }
+    // An earlier release would drop this field when it rewrites the definition.
+    definition.has_timestamps = key.is_empty() && columns.iter().any(|column| column.name == TIMESTAMP);
     definition.indexes.retain(|index| definition.columns.iter().any(|column| column.name == index.column));
     let sql_types: Vec<_> = columns.iter().map(|column| (column.name, column.ty)).collect();
     let table =

@@ -9,7 +9,11 @@ use crate::{Error, Result, Type, Value, invalid};
 /// Twenty years, in seconds.
 const TTL_MAX: i64 = 630_720_000;
 const DEFAULT_TTL: &str = "default_time_to_live";
-const EFFECTIVE_OPTIONS: [&str; 3] = ["cdc", "comment", DEFAULT_TTL];
+const GC_GRACE: &str = "gc_grace_seconds";
+const GC_GRACE_DEFAULT: &str = "864000";
+/// Not an option of Cassandra, so the system tables lack it.
+const WRITE_TIMESTAMPS: &str = "write_timestamps";
+const EFFECTIVE_OPTIONS: [&str; 4] = ["cdc", "comment", DEFAULT_TTL, GC_GRACE];
 const STRATEGY_PACKAGE: &str = "org.apache.cassandra.locator.";
 
 /// The name, type and default of each table option. `map` is a map of strings.
@@ -25,7 +29,7 @@ const TABLE_OPTIONS: [(&str, &str, &str); 18] = [
     ("dclocal_read_repair_chance", "double", "0"),
     (DEFAULT_TTL, "int", "0"),
     ("extensions", "map", "{}"),
-    ("gc_grace_seconds", "int", "864000"),
+    (GC_GRACE, "int", GC_GRACE_DEFAULT),
     ("max_index_interval", "int", "2048"),
     ("memtable_flush_period_in_ms", "int", "0"),
     ("min_index_interval", "int", "128"),
@@ -63,6 +67,17 @@ pub(super) fn default_ttl(options: &Options) -> Result<i64> {
     check_ttl(value(options, DEFAULT_TTL, &Type::Int, "0")?.as_int().unwrap_or(0))
 }
 
+/// Returns how long tombstones last, in milliseconds.
+pub(super) fn gc_grace(options: &Options) -> Result<i64> {
+    Ok(1000 * value(options, GC_GRACE, &Type::Int, GC_GRACE_DEFAULT)?.as_int().unwrap_or(0))
+}
+
+/// Removes the option `write_timestamps`, and returns its value.
+pub(crate) fn take_write_timestamps(options: &mut Options) -> Result<Option<bool>> {
+    let is_set = value(options, WRITE_TIMESTAMPS, &Type::Boolean, "false")? == Value::Bool(true);
+    Ok(options.remove(WRITE_TIMESTAMPS).map(|_| is_set))
+}
+
 fn check_known(options: &Options, known: &[&str]) -> Result<()> {
     let unknown = options.keys().find(|name| !known.contains(&name.as_str()));
     unknown.map_or(Ok(()), |name| Err(Error::Syntax(format!("Unknown property '{name}'"))))
@@ -72,8 +87,12 @@ fn check_known(options: &Options, known: &[&str]) -> Result<()> {
 pub(crate) fn check_table(options: &Options) -> Result<Vec<String>> {
     check_known(options, &TABLE_OPTIONS.map(|option| option.0))?;
     for option in of_table(options) {
-        if let ("cdc", _, Value::Bool(true)) = option? {
-            return Err(Error::unsupported("the table option cdc"));
+        match option? {
+            ("cdc", _, Value::Bool(true)) => return Err(Error::unsupported("the table option cdc")),
+            (GC_GRACE, _, Value::Int(..0)) => {
+                return Err(Error::Configuration(format!("{GC_GRACE} must be greater than or equal to 0")));
+            }
+            _ => {}
         }
     }
     Ok(options.keys().filter(|name| !EFFECTIVE_OPTIONS.contains(&name.as_str())).cloned().collect())

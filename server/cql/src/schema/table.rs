@@ -1,11 +1,14 @@
 //! A validated table with resolved types.
 
-use cairn_cql_protocol::parser::parse_type;
+use std::cell::Cell;
+
+use cairn_cql_protocol::parser::{parse_type, quote};
 use cairn_cql_protocol::response::Metadata;
 use cairn_sql_types::TypeId;
 
 use super::definition::{ColumnDefinition, TableDefinition, check_names};
 use super::{Keyspace, Kind, options};
+use crate::storage::tombstones::TombstoneStore;
 use crate::storage::{Store, convert};
 use crate::{Error, Result, Type, invalid};
 
@@ -38,6 +41,9 @@ pub(crate) struct Table {
     pub(crate) default_ttl: i64,
     pub(crate) rows: Store,
     pub(crate) statics: Option<Store>,
+    /// Present if the table has write timestamps.
+    pub(crate) tombstones: Option<TombstoneStore>,
+    pub(super) has_warned_of_timestamps: Cell<bool>,
 }
 
 #[derive(Clone)]
@@ -97,12 +103,16 @@ impl Table {
             invalid!("Cannot set default_time_to_live on a table with counters");
         }
         let is_descending = key_len > partition_len && columns[partition_len].is_descending;
-        let store = |kind: Kind| Store::new(&keyspace.name, name, origin, &columns, kind);
+        let store = |kind: Kind| Store::new(&keyspace.name, name, origin, definition.has_timestamps, &columns, kind);
+        let (rows, gc_grace) = (store(Kind::Regular), options::gc_grace(&definition.options)?);
+        let tombstones = || TombstoneStore::new(&keyspace.name, name, &rows, partition_len, gc_grace);
         Ok(Self {
             keyspace: keyspace.name.clone(),
             name: name.to_owned(),
             owner: String::new(),
-            rows: store(Kind::Regular),
+            tombstones: definition.has_timestamps.then(tombstones),
+            has_warned_of_timestamps: Cell::new(false),
+            rows,
             statics: (static_end > key_len).then(|| store(Kind::Static)),
             has_counters: counters > 0,
             has_token_index: false,
@@ -125,6 +135,35 @@ impl Table {
 
     pub(crate) fn stores(&self) -> impl Iterator<Item = &Store> {
         std::iter::once(&self.rows).chain(&self.statics)
+    }
+
+    /// Returns the quoted names of its SQL tables.
+    pub(crate) fn sql_tables(&self) -> impl Iterator<Item = &String> {
+        self.stores().map(|store| &store.name).chain(self.tombstones.iter().map(|own| &own.name))
+    }
+
+    /// Returns the statement that would give this table write timestamps.
+    fn conversion(&self) -> Option<String> {
+        (self.origin == Origin::Cql && !self.has_counters && self.tombstones.is_none()).then(|| {
+            format!("ALTER TABLE {}.{} WITH write_timestamps = true", quote(&self.keyspace), quote(&self.name))
+        })
+    }
+
+    /// Fails unless the table has write timestamps.
+    pub(crate) fn require_timestamps(&self, feature: &str) -> Result<()> {
+        let table = match self.conversion() {
+            Some(statement) => format!("a table without write timestamps (add them with {statement})"),
+            None if self.has_counters => "a counter table".to_owned(),
+            None if self.tombstones.is_some() => return Ok(()),
+            None => "a table that CQL has not created".to_owned(),
+        };
+        Err(Error::unsupported(format!("{feature} on {table}")))
+    }
+
+    /// Returns a warning if the table ignores the drivers' timestamps, but only once: drivers log each one.
+    pub(crate) fn timestamp_warning(&self) -> Option<String> {
+        let statement = if self.has_warned_of_timestamps.replace(true) { None } else { self.conversion() };
+        statement.map(|statement| format!("This table ignores client timestamps until you run {statement}"))
     }
 
     /// Returns the store of a column.

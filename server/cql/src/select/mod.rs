@@ -54,12 +54,16 @@ impl Select {
         let (selectors, columns) = bind_selectors(binder, &select.selectors)?;
         let (aggregates, operands): (Vec<Aggregate>, Vec<Term>) =
             binder.aggregates.take().into_iter().flatten().unzip();
+        let omitted_key = (0..table.partition_len).find(|at| !binder.used_columns.contains(at));
         let restrictions = Restrictions::bind(binder, &select.relations)?;
         if select.is_distinct {
             let mut used = binder.used_columns.iter().copied().chain(restrictions.all().map(|own| own.columns.start));
             if let Some(at) = used.find(|at| is_per_row(table, *at)) {
                 let name = &table.columns[at].name;
                 invalid!("SELECT DISTINCT queries must only use partition key columns and static columns (not {name})");
+            } else if let Some(at) = omitted_key.filter(|_| restrictions.prefix_len == 0) {
+                let name = &table.columns[at].name;
+                invalid!("SELECT DISTINCT queries must request all the partition key columns (missing {name})");
             }
         }
         if !select.allows_filtering && table.origin != Origin::System {
@@ -91,6 +95,11 @@ impl Select {
             aggregate_operands: operands.into(),
             group_len,
         })
+    }
+
+    /// Returns whether the result is the same for every order of the partitions.
+    fn ignores_order(&self) -> bool {
+        self.group_len == Some(0) && self.projection.selectors.iter().all(|term| matches!(term, Term::Aggregate(_)))
     }
 
     pub(crate) async fn execute(
@@ -222,7 +231,7 @@ fn key_prefix<'a>(
 ) -> Result<usize> {
     let is_fixed = |at: usize| {
         let mut whole = restrictions.all().filter(|own| matches!(own.subject, Subject::Column | Subject::Tuple));
-        whole.any(|own| own.operator == Operator::Equal && own.columns.contains(&at))
+        whole.any(|own| own.has_one_value() && own.columns.contains(&at))
     };
     for name in names {
         let at = table.position(name)?;

@@ -82,7 +82,7 @@ impl<'a> Page<'a> {
             if select.is_distinct { 1 } else { evaluate_limit(select.partition_limit.as_ref(), &scope)? };
         Ok(Self {
             filters: filters.collect::<Result<_>>()?,
-            position: paging.state.map(|state| Position::decode(state, table)).transpose()?.unwrap_or_default(),
+            position: paging.state.map(|state| Position::decode(state, select)).transpose()?.unwrap_or_default(),
             partition_limit: if select.is_merged && select.group_len != Some(0) {
                 partition_limit.min(limit)
             } else {
@@ -102,11 +102,6 @@ impl<'a> Page<'a> {
             budget,
             limit,
         })
-    }
-
-    /// Returns whether `LIMIT` makes the set of result rows depend on the order of the partitions.
-    pub(super) fn is_limited(&self) -> bool {
-        self.limit != usize::MAX && self.select.group_len != Some(0)
     }
 
     pub(super) fn has_partition_limit(&self) -> bool {
@@ -227,7 +222,7 @@ impl<'a> Page<'a> {
             self.count = self.unsorted.len();
             self.encoded = self.unsorted.iter().flat_map(|(_, place)| &self.encoded[place.clone()]).copied().collect();
         }
-        let state = self.has_more.then(|| self.position.encode(&select.table)).transpose()?;
+        let state = self.has_more.then(|| self.position.encode(select)).transpose()?;
         Ok(Response::page(&select.result, self.count, &self.encoded, state.as_deref()))
     }
 }

@@ -8,7 +8,7 @@ use cairn_cql_protocol::frame::Reader;
 use cairn_sql_types::Datum;
 use cairn_sql_types::key::{decode_key, encode_key};
 
-use crate::schema::Table;
+use super::Select;
 use crate::{Error, Result, digest};
 
 const STATE_BYTES_MAX: usize = 16 << 10;
@@ -24,31 +24,33 @@ pub(super) struct Position {
     pub(super) returned_in_partition: usize,
 }
 
-fn checksum(table: &Table, payload: &[u8]) -> [u8; 8] {
-    (digest(&[table.rows.name.as_bytes(), payload]) as u64).to_be_bytes()
+/// Scans have their own checksum, because an earlier release would continue one in key order.
+fn checksum(select: &Select, payload: &[u8]) -> [u8; 8] {
+    let parts = [select.table.rows.name.as_bytes(), payload, b"token order"];
+    (digest(if select.restrictions.prefix_len == 0 { &parts } else { &parts[..2] }) as u64).to_be_bytes()
 }
 
 impl Position {
-    pub(super) fn encode(&self, table: &Table) -> Result<Vec<u8>> {
+    pub(super) fn encode(&self, select: &Select) -> Result<Vec<u8>> {
         let mut state =
             [self.token, self.returned as i64, self.returned_in_partition as i64].map(i64::to_be_bytes).concat();
-        for (datum, field) in self.key.iter().zip(table.rows.key_fields()) {
+        for (datum, field) in self.key.iter().zip(select.table.rows.key_fields()) {
             encode_key(datum, field.ty, KeyOrder::ASC, &mut KeyWriter::new(&mut state))?;
         }
-        state.extend(checksum(table, &state));
+        state.extend(checksum(select, &state));
         Ok(state)
     }
 
-    pub(super) fn decode(state: &[u8], table: &Table) -> Result<Self> {
-        Self::try_decode(state, table).ok_or_else(|| Error::Protocol("Invalid value for the paging state".to_owned()))
+    pub(super) fn decode(state: &[u8], select: &Select) -> Result<Self> {
+        Self::try_decode(state, select).ok_or_else(|| Error::Protocol("Invalid value for the paging state".to_owned()))
     }
 
-    fn try_decode(state: &[u8], table: &Table) -> Option<Self> {
+    fn try_decode(state: &[u8], select: &Select) -> Option<Self> {
         let (payload, sum) = state.split_last_chunk::<8>()?;
-        if state.len() > STATE_BYTES_MAX || *sum != checksum(table, payload) {
+        if state.len() > STATE_BYTES_MAX || *sum != checksum(select, payload) {
             return None;
         }
-        let mut input = Reader(payload);
+        let (table, mut input) = (&select.table, Reader(payload));
         let token = input.long().ok()?;
         let mut count = || usize::try_from(input.long().ok()?).ok();
         let (returned, returned_in_partition) = (count()?, count()?);

@@ -1,8 +1,7 @@
 //! Reads the rows of a query in result order, from the page's position.
 //!
-//! Partitions are stored in key order, whereas Cassandra's are in token order. That matters only with `LIMIT`, which
-//! selects other rows and which programs combine with `token()` to page by hand. Such a scan therefore takes its partitions
-//! from the token index. Without that index, it lists all partition keys and sorts them.
+//! Partitions are stored in key order, whereas a scan returns them in token order. It therefore takes them from the token
+//! index. Without that index, it lists all partition keys and sorts them. Only aggregates may read in key order.
 
 use std::cmp::Ordering;
 
@@ -15,6 +14,7 @@ use super::position::Position;
 use super::{Flow, Page, is_per_row, pushdown};
 use crate::Result;
 use crate::expr::Scope;
+use crate::restrictions::Subject;
 use crate::schema::{Kind, Table};
 use crate::sql::Conditions;
 use crate::storage::row::Cell;
@@ -77,11 +77,16 @@ impl<'a> Reader<'a> {
 
     /// Returns the page, or `None` if it needs more statements.
     pub(super) async fn read(mut self) -> Result<Option<Response>> {
-        if self.page.select.restrictions.prefix_len > 0 {
+        let (table, select) = (self.table, self.page.select);
+        let has_token_range = select.restrictions.all().any(|own| own.subject == Subject::Token);
+        let uses_token_index = table.has_token_index && (has_token_range || !select.ignores_order());
+        if select.restrictions.prefix_len > 0 {
             self.read_named_partitions().await?;
-        } else if self.page.is_limited() && self.table.has_token_index {
+        } else if uses_token_index && table.key_len == table.partition_len {
+            Box::pin(self.read_rows_by_token()).await?;
+        } else if uses_token_index {
             Box::pin(self.read_in_order(Order::Token)).await?;
-        } else if self.page.is_limited() {
+        } else if !select.ignores_order() {
             Box::pin(self.read_sorted_by_token()).await?;
         } else if self.table.statics.is_some() || self.page.has_partition_limit() {
             Box::pin(self.read_in_order(Order::Key)).await?;
@@ -139,6 +144,30 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
+    /// Scans a table in which each partition is one row, so that listing a partition also reads it.
+    async fn read_rows_by_token(&mut self) -> Result<()> {
+        let (store, tokens) = (&self.table.rows, pushdown::token_range(&self.page));
+        let mut after = self.first_partition().unwrap_or((*tokens.start(), Vec::new()));
+        let mut limit = self.page.rows_wanted().min(FIRST_BATCH_ROWS);
+        while self.may_run_statement() {
+            let (conditions, rest) = (self.pushed_filters.clone(), after.0..=*tokens.end());
+            let rows = store.scan_tokens(self.session, &store.fields, conditions, rest, &after.1, limit).await?;
+            for datums in rows.iter() {
+                (after, _) = self.partition_of(store, datums)?;
+                self.page.token = after.0;
+                if self.push_row(datums).await? == Flow::Stop {
+                    return Ok(());
+                }
+            }
+            if rows.len() < limit {
+                break;
+            }
+            limit = next_batch_size(&rows);
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+
     async fn read_sorted_by_token(&mut self) -> Result<()> {
         let table = self.table;
         let compare = |a: &Partition, b: &Partition| Order::Token.compare(&table.rows, a, b);
@@ -177,7 +206,8 @@ impl<'a> Reader<'a> {
             }
             let rows = if order == Order::Token {
                 let first = if after.1.is_empty() { *tokens.start() } else { after.0 };
-                store.scan_tokens(self.session, conditions, first..=*tokens.end(), &after.1, limit).await?
+                let (fields, rest) = (store.identifying_fields(), first..=*tokens.end());
+                store.scan_tokens(self.session, fields, conditions, rest, &after.1, limit).await?
             } else {
                 if !after.1.is_empty() {
                     store.restrict_after(&mut conditions, 0, &after.1, false);
@@ -291,8 +321,7 @@ impl<'a> Reader<'a> {
             let flow = self.push_rows(&rows, !prefix.is_empty()).await?;
             let Some(last) = rows.get(limit - 1).filter(|_| flow == Flow::NextRow) else { return Ok(flow) };
             after = last[..table.key_len].to_vec();
-            let row_bytes = 1 + rows.iter().map(footprint::of_all).sum::<usize>() / limit;
-            limit = (4 * limit).min(BATCH_BYTES / row_bytes).clamp(1, BATCH_ROWS_MAX);
+            limit = next_batch_size(&rows);
             tokio::task::yield_now().await;
         }
         Ok(Flow::Stop)
@@ -315,19 +344,30 @@ impl<'a> Reader<'a> {
     }
 
     async fn push_rows(&mut self, rows: &Rows, is_one_partition: bool) -> Result<Flow> {
-        let table = self.table;
         for datums in rows.iter() {
-            let row = table.rows.decode(datums, self.page.scope.now)?;
-            if row.exists() {
-                self.partition_has_rows = true;
-                let key = table.rows.decode_key(datums)?.into_iter().map(Cell::from);
-                let cells = key.chain(self.statics.iter().cloned()).chain(row.cells).collect();
-                let flow = self.page.push(cells, &datums[..table.key_len]).await?;
-                if flow == Flow::Stop || flow == Flow::NextPartition && is_one_partition {
-                    return Ok(flow);
-                }
+            let flow = self.push_row(datums).await?;
+            if flow == Flow::Stop || flow == Flow::NextPartition && is_one_partition {
+                return Ok(flow);
             }
         }
         Ok(Flow::NextRow)
     }
+
+    async fn push_row(&mut self, datums: &[Datum]) -> Result<Flow> {
+        let table = self.table;
+        let row = table.rows.decode(datums, self.page.scope.now)?;
+        if !row.exists() {
+            return Ok(Flow::NextRow);
+        }
+        self.partition_has_rows = true;
+        let key = table.rows.decode_key(datums)?.into_iter().map(Cell::from);
+        let cells = key.chain(self.statics.iter().cloned()).chain(row.cells).collect();
+        self.page.push(cells, &datums[..table.key_len]).await
+    }
+}
+
+/// Returns how many rows to read after a full batch.
+fn next_batch_size(rows: &Rows) -> usize {
+    let row_bytes = 1 + rows.iter().map(footprint::of_all).sum::<usize>() / rows.len();
+    (4 * rows.len()).min(BATCH_BYTES / row_bytes).clamp(1, BATCH_ROWS_MAX)
 }

@@ -1,4 +1,4 @@
-//! The SQL tables behind a CQL table: one for its rows, and one for its static columns.
+//! The SQL tables behind a CQL table: one for its rows, one for its static columns, and one for its tombstones.
 //!
 //! A store's rows are in clustering order or in its exact reverse. Where SQL would order a key column differently, the
 //! primary key has a hidden sort key in its place.
@@ -6,6 +6,8 @@
 pub(crate) mod convert;
 mod read;
 pub(crate) mod row;
+mod timestamps;
+pub(crate) mod tombstones;
 mod write;
 
 use std::borrow::Cow;
@@ -15,8 +17,8 @@ use std::ops::Range;
 
 use cairn_sql_access::{Rows, Session, Statement, quote_identifier};
 use cairn_sql_types::compare::compare;
-use cairn_sql_types::functions::cql::{DEADLINES, TOKEN};
-pub(crate) use cairn_sql_types::functions::cql::{EXPIRES, PURGE_AT};
+use cairn_sql_types::functions::cql::{DEADLINES, TIMESTAMPS, TOKEN};
+pub(crate) use cairn_sql_types::functions::cql::{EXPIRES, PURGE_AT, TIMESTAMP};
 use cairn_sql_types::{Datum, TypeId};
 use rustc_hash::FxHashMap;
 
@@ -38,6 +40,7 @@ pub(crate) fn sql_name(name: &str) -> Cow<'_, str> {
 }
 
 /// A column of the SQL table.
+#[derive(Clone)]
 pub(crate) struct Field {
     /// Quoted.
     pub(crate) name: String,
@@ -70,7 +73,7 @@ struct KeyPart {
 pub(crate) struct Store {
     /// Qualified and quoted.
     pub(crate) name: String,
-    /// The primary key, the columns that have a sort key in it, `columns`, and the three expiry columns if any.
+    /// The primary key, the columns that have a sort key in it, `columns`, and any expiry and timestamp columns.
     pub(crate) fields: Vec<Field>,
     /// The static or the regular columns.
     pub(crate) columns: Vec<Column>,
@@ -79,6 +82,7 @@ pub(crate) struct Store {
     key: Vec<KeyPart>,
     first_value: usize,
     has_expiry: bool,
+    has_timestamps: bool,
     /// `SELECT` of all fields, without `WHERE`.
     select: String,
     by_key: OnceCell<write::KeyStatements>,
@@ -88,7 +92,14 @@ pub(crate) struct Store {
 
 impl Store {
     /// Describes the store of the static or the regular columns among `all`, which are sorted by kind.
-    pub(crate) fn new(keyspace: &str, table: &str, origin: Origin, all: &[Column], kind: Kind) -> Self {
+    pub(crate) fn new(
+        keyspace: &str,
+        table: &str,
+        origin: Origin,
+        has_timestamps: bool,
+        all: &[Column],
+        kind: Kind,
+    ) -> Self {
         let (suffix, last_key) =
             if kind == Kind::Static { (STATIC_SUFFIX, Kind::PartitionKey) } else { ("", Kind::Clustering) };
         let key_columns = &all[..all.partition_point(|column| column.kind <= last_key)];
@@ -117,10 +128,26 @@ impl Store {
             let expiry = [(EXPIRES, TypeId::TIMESTAMPTZ), (DEADLINES, TypeId::TEXT), (PURGE_AT, TypeId::TIMESTAMPTZ)];
             fields.extend(expiry.map(|(name, ty)| Field::new(name, ty)));
         }
+        if has_timestamps {
+            fields.extend([Field::new(TIMESTAMP, TypeId::INT8), Field::new(TIMESTAMPS, TypeId::TEXT)]);
+        }
         let name = qualified(keyspace, &format!("{table}{suffix}"));
         let select = format!("SELECT {} FROM {name}", field_list(&fields));
         let (by_key, statements, upserts) = Default::default();
-        Self { name, fields, columns, positions, key, first_value, has_expiry, select, by_key, statements, upserts }
+        Self {
+            name,
+            fields,
+            columns,
+            positions,
+            key,
+            first_value,
+            has_expiry,
+            has_timestamps,
+            select,
+            by_key,
+            statements,
+            upserts,
+        }
     }
 
     pub(crate) fn key_fields(&self) -> &[Field] {
@@ -139,6 +166,11 @@ impl Store {
     /// Returns the fields that are never null.
     pub(crate) fn identifying_fields(&self) -> &[Field] {
         &self.fields[..self.first_value]
+    }
+
+    /// Returns the fields that follow the identifying ones.
+    pub(crate) fn value_fields(&self) -> &[Field] {
+        &self.fields[self.first_value..]
     }
 
     /// Converts the values of consecutive key columns, starting at `first`, for comparison with the primary key.
@@ -178,6 +210,14 @@ fn cached<K: Eq + std::hash::Hash>(
         cache.clear();
     }
     cache.entry(key).or_insert_with_key(build).clone()
+}
+
+/// Returns the concatenated sort keys of some values in hexadecimal digits, which have the same order.
+fn sort_key_text(values: &[Value]) -> Result<String> {
+    let mut bytes = Vec::new();
+    values.iter().try_for_each(|value| value.put_sort_key(&mut bytes))?;
+    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 0xF]);
+    Ok(digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect())
 }
 
 impl KeyPart {

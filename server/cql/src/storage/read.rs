@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use cairn_sql_access::{Rows, Session};
 use cairn_sql_types::{Datum, TypeId};
 
-use super::{Store, field_list};
+use super::{Field, Store, field_list};
 use crate::sql::{Conditions, Parameters, comma_list};
 use crate::{Result, Value};
 
@@ -78,18 +78,19 @@ impl Store {
         self.run(session, sql, &conditions.parameters).await
     }
 
-    /// Like [`Self::scan_keys`], but in the order of the token index. With a partition key in `after`, which has the first
-    /// token, it starts after that partition.
+    /// Reads some fields of the first rows in the order of the token index. With a partition key in `after`, which has
+    /// the first token, it starts after that partition.
     pub(crate) async fn scan_tokens(
         &self,
         session: &mut Session,
+        fields: &[Field],
         mut conditions: Conditions,
         mut tokens: RangeInclusive<i64>,
         mut after: &[Datum],
         limit: usize,
     ) -> Result<Rows> {
         let (token, key) = self.token_order().expect("the table has a token index");
-        if !after.is_empty() && *tokens.start() < i64::MAX {
+        if (1..self.key.len()).contains(&after.len()) && *tokens.start() < i64::MAX {
             // The row comparison would read the rest of the partition. Only a collision of tokens needs it.
             let mut passed = Conditions::default();
             passed.compare(&token, "<=", TypeId::INT8, Datum::Int8(*tokens.start()));
@@ -112,7 +113,7 @@ impl Store {
             format!("({token}, {key}) > ({first}, {after})")
         };
         conditions.terms.extend([start, format!("{token} <= {last}")]);
-        let fields = field_list(self.identifying_fields());
+        let fields = field_list(fields);
         let sql =
             format!("SELECT {fields} FROM {}{} ORDER BY {token}, {key} LIMIT {limit}", self.name, conditions.clause());
         self.run(session, sql, &conditions.parameters).await

@@ -1,10 +1,11 @@
 //! The statements that change a store.
 
 use cairn_sql_access::{Session, Statement};
-use cairn_sql_types::Datum;
+use cairn_sql_types::{Datum, TypeId};
 
-use super::row::{Deadline, Row, WITHOUT_MARKER, deadline_datum};
-use super::{Bound, DEADLINES, EXPIRES, Field, PURGE_AT, Store, cached, convert, field_list};
+use super::row::{Row, Stamp, Timestamp, WITHOUT_MARKER, deadline_datum};
+use super::timestamps::StoredTimestamps;
+use super::{Bound, DEADLINES, EXPIRES, Field, PURGE_AT, Store, TIMESTAMP, TIMESTAMPS, cached, convert, field_list};
 use crate::schema::Column;
 use crate::sql::{Conditions, Parameters, comma_list};
 use crate::{Result, Value, now_millis};
@@ -21,6 +22,7 @@ pub(super) struct KeyStatements {
 pub(crate) struct Upsert {
     /// Distinct positions in the store's columns.
     pub(crate) columns: Vec<usize>,
+    /// Required in a table with timestamps.
     pub(crate) has_marker: bool,
     /// Requires a marker.
     pub(crate) has_ttl: bool,
@@ -59,27 +61,29 @@ impl Store {
         Ok(datums)
     }
 
-    /// Writes without reading. Returns false, and has no effect, if the deadlines of an existing row would need merging.
+    /// Writes without reading. Returns false, and has no effect, if an existing row would need merging.
     pub(crate) async fn upsert(
         &self,
         session: &mut Session,
         form: Upsert,
         key: &[Value],
         values: impl Iterator<Item = &Value>,
-        deadline: Deadline,
+        stamp: Stamp,
     ) -> Result<bool> {
         let mut datums = self.identify(key)?;
         for (column, value) in form.columns.iter().zip(values) {
             datums.push(to_datum(value, &self.columns[*column])?);
         }
-        datums.extend(form.has_ttl.then(|| deadline_datum(deadline)));
+        datums.extend(form.has_ttl.then(|| deadline_datum(stamp.deadline)));
+        datums.extend(self.has_timestamps.then_some(Datum::Int8(stamp.timestamp)));
         let statement = cached(&self.upserts, form, |form| self.upsert_statement(form));
         Ok(session.run(&statement, &datums).await?.count() > 0)
     }
 
     fn upsert_statement(&self, form: &Upsert) -> Statement {
         let assigned = form.columns.iter().copied().chain(form.has_ttl.then_some(self.columns.len()));
-        let assigned: Vec<&Field> = assigned.map(|at| &self.fields[self.first_value + at]).collect();
+        let timestamp = self.has_timestamps.then(|| Field::new(TIMESTAMP, TypeId::INT8));
+        let assigned: Vec<&Field> = assigned.map(|at| &self.value_fields()[at]).chain(&timestamp).collect();
         let fields = || self.identifying_fields().iter().chain(assigned.iter().copied());
         let mut parameters = Parameters::default();
         let mut values = comma_list(fields().map(|field| parameters.add(field.ty, Datum::Null)));
@@ -96,7 +100,11 @@ impl Store {
             if form.has_marker && form.columns.len() == self.columns.len() {
                 updates.push(format!("{PURGE_AT} = NULL"));
                 updates.extend((!form.has_ttl).then(|| format!("{EXPIRES} = NULL")));
-            } else if form.has_ttl {
+                if self.has_timestamps {
+                    updates.push(format!("{TIMESTAMPS} = NULL"));
+                    condition = format!(" WHERE COALESCE(stored.{TIMESTAMP}, 0) < excluded.{TIMESTAMP}");
+                }
+            } else if form.has_ttl || self.has_timestamps {
                 updates.clear();
             } else {
                 condition = format!(" WHERE stored.{EXPIRES} IS NULL AND stored.{PURGE_AT} IS NULL");
@@ -119,12 +127,14 @@ impl Store {
     /// Returns the fields to write after these columns have changed, with their values. With expiry that is all of them,
     /// because expired cells must go together with their deadlines.
     fn written(&self, row: &Row, changed: &[usize]) -> Result<Vec<(&Field, Datum)>> {
-        let (fields, expiry_fields) = self.fields[self.first_value..].split_at(self.columns.len());
+        let (fields, hidden_fields) = self.value_fields().split_at(self.columns.len());
         let mut written = Vec::new();
         for at in (0..fields.len()).filter(|at| self.has_expiry || changed.contains(at)) {
             written.push((&fields[at], to_datum(&row.cells[at].value, &self.columns[at])?));
         }
-        written.extend(expiry_fields.iter().zip(row.expiry(&self.columns)));
+        let timestamps = self.has_timestamps.then(|| StoredTimestamps::encode(row, &self.columns)).transpose()?;
+        let hidden = row.expiry(&self.columns).into_iter().chain(timestamps.into_iter().flatten());
+        written.extend(hidden_fields.iter().zip(hidden));
         Ok(written)
     }
 
@@ -154,7 +164,7 @@ impl Store {
         changed: &[usize],
     ) -> Result<()> {
         if !row.exists() {
-            return self.delete(session, key, &[]).await;
+            return self.delete(session, key, &[], None).await;
         }
         let mut conditions = Conditions::default();
         for (field, datum) in self.written(row, changed)? {
@@ -169,18 +179,59 @@ impl Store {
         self.run(session, sql, &conditions.parameters).await.map(drop)
     }
 
-    /// Deletes the rows with a key prefix and within bounds on the following columns.
-    pub(crate) async fn delete(&self, session: &mut Session, prefix: &[Datum], bounds: &[Bound]) -> Result<()> {
-        if prefix.len() == self.key.len() {
-            session.run(&self.by_key().delete, prefix).await?;
-            return Ok(());
-        }
+    /// Selects the rows with a key prefix and within bounds on the following columns.
+    fn range(&self, prefix: &[Datum], bounds: &[Bound]) -> Result<Conditions> {
         let mut conditions = Conditions::default();
         self.restrict_prefix(&mut conditions, prefix);
         for bound in bounds {
             conditions.terms.push(self.bound_condition(&mut conditions.parameters, prefix.len(), bound)?);
         }
+        Ok(conditions)
+    }
+
+    /// Deletes the rows of a range, but none that has a timestamp above `latest`.
+    pub(crate) async fn delete(
+        &self,
+        session: &mut Session,
+        prefix: &[Datum],
+        bounds: &[Bound],
+        latest: Option<Timestamp>,
+    ) -> Result<()> {
+        if prefix.len() == self.key.len() && latest.is_none() {
+            session.run(&self.by_key().delete, prefix).await?;
+            return Ok(());
+        }
+        let mut conditions = self.range(prefix, bounds)?;
+        if let Some(latest) = latest {
+            conditions.compare(&format!("COALESCE({TIMESTAMP}, 0)"), "<=", TypeId::INT8, Datum::Int8(latest));
+        }
         let sql = format!("DELETE FROM {}{}", self.name, conditions.clause());
         self.run(session, sql, &conditions.parameters).await.map(drop)
+    }
+
+    /// Changes each row of a range that has several timestamps.
+    pub(crate) async fn update_mixed_rows(
+        &self,
+        session: &mut Session,
+        prefix: &[Datum],
+        bounds: &[Bound],
+        change: impl Fn(&mut Row),
+    ) -> Result<()> {
+        const BATCH_ROWS: usize = 128;
+        let mut range = self.range(prefix, bounds)?;
+        range.terms.push(format!("{TIMESTAMPS} IS NOT NULL"));
+        let mut rest = range.clone();
+        loop {
+            let rows = self.scan(session, rest, false, BATCH_ROWS).await?;
+            for datums in rows.iter() {
+                let mut row = self.decode(datums, now_millis())?;
+                change(&mut row);
+                self.update(session, &datums[..self.key.len()], &row, &[]).await?;
+            }
+            let Some(last) = rows.get(BATCH_ROWS - 1) else { return Ok(()) };
+            rest = range.clone();
+            self.restrict_after(&mut rest, prefix.len(), &last[..self.key.len()], false);
+            tokio::task::yield_now().await;
+        }
     }
 }

@@ -55,6 +55,7 @@ pub(crate) async fn rows(
             let address = client.server.filter(|_| own.advertised.ip().is_unspecified()).unwrap_or(own.advertised);
             vec![instance(server, &own.instance, address, schema)]
         }
+        ("system", "IndexInfo") => schema.keyspaces.values().flat_map(built_indexes).collect(),
         ("system", _) => cluster::peers(server, session)
             .await?
             .iter()
@@ -95,6 +96,12 @@ fn instance(server: &Server, name: &str, address: SocketAddr, schema: &Schema) -
         ["peer_port", "broadcast_port", "listen_port", "native_port", "rpc_port"].map(|name| (name, port.clone())),
     );
     record
+}
+
+/// Returns a keyspace's rows in `IndexInfo`, whose column `table_name` has the name of the keyspace.
+fn built_indexes(keyspace: &Keyspace) -> Vec<Record> {
+    let names = keyspace.tables.values().flat_map(|table| &table.definition.indexes).map(|index| &index.name);
+    names.map(|name| vec![("table_name", Value::from(&keyspace.name)), ("index_name", Value::from(name))]).collect()
 }
 
 /// Returns a keyspace's rows in a table of `system_schema`.

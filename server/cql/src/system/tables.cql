@@ -7,6 +7,7 @@ CREATE TABLE system.peers (peer inet PRIMARY KEY, data_center text, host_id uuid
 CREATE TABLE system.peers_v2 (peer inet, peer_port int, data_center text, host_id uuid, native_address inet,
     native_port int, preferred_ip inet, preferred_port int, rack text, release_version text, schema_version uuid,
     tokens set<text>, PRIMARY KEY (peer, peer_port));
+CREATE TABLE system."IndexInfo" (table_name text, index_name text, value blob, PRIMARY KEY (table_name, index_name));
 CREATE TABLE system_schema.keyspaces (keyspace_name text PRIMARY KEY, durable_writes boolean,
     replication frozen<map<text, text>>);
 CREATE TABLE system_schema.tables (keyspace_name text, table_name text, flags frozen<set<text>>, id uuid, @options,

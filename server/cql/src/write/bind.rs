@@ -19,8 +19,14 @@ impl Write {
             invalid!("{} keyspace is not user-modifiable", table.keyspace);
         } else if table.has_counters && is_insert {
             invalid!("INSERT statements are not allowed on counter tables, use UPDATE instead");
-        } else if table.has_counters && (write.ttl.is_some() || write.condition.is_some()) {
+        } else if table.has_counters && (write.using.ttl.is_some() || write.condition.is_some()) {
             invalid!("TTL and conditions are not supported on counter tables");
+        } else if table.has_counters && write.using.timestamp.is_some() {
+            invalid!("Cannot provide custom timestamp for counter updates");
+        } else if write.using.timestamp.is_some() && write.condition.is_some() {
+            invalid!("Cannot provide custom timestamp for conditional updates");
+        } else if write.using.timestamp.is_some() {
+            table.require_timestamps("USING TIMESTAMP")?;
         }
         let mut key = Vec::new();
         let effect = match &write.action {
@@ -38,7 +44,13 @@ impl Write {
         let own = Self {
             table: table.clone(),
             restrictions: Restrictions::bind(binder, if is_insert { &key } else { &write.relations })?,
-            ttl: write.ttl.as_ref().map(|ttl| binder.value(ttl, &Type::Int, "[ttl]")).transpose()?,
+            ttl: write.using.ttl.as_ref().map(|ttl| binder.value(ttl, &Type::Int, "[ttl]")).transpose()?,
+            timestamp: write
+                .using
+                .timestamp
+                .as_ref()
+                .map(|own| binder.value(own, &Type::BigInt, "[timestamp]"))
+                .transpose()?,
             condition: write.condition.as_ref().map(|condition| bind_condition(binder, condition)).transpose()?,
             is_insert,
             effect,
@@ -107,7 +119,6 @@ fn bind_insert(binder: &mut Binder<'_>, names: &[String], values: &[Expr], key: 
 
 fn changes(table: &Table, bound: impl Iterator<Item = Result<Change<Term>>>) -> Result<Effect> {
     let mut changes = bound.collect::<Result<Vec<_>>>()?;
-    // List indexes refer to the old list, so they come first.
     changes.sort_by_key(|change| (change.column, change.operation));
     if let Some(pair) =
         changes.windows(2).find(|pair| pair[0].column == pair[1].column && pair[0].operation == Operation::Set)
@@ -132,14 +143,17 @@ fn bind_change(binder: &mut Binder<'_>, target: &Expr, value: Option<&Expr>) -> 
         Some(Expr::Arithmetic(left, '+', right)) if is_target(left) => (Operation::Add, Some(&**right)),
         Some(Expr::Arithmetic(left, '-', right)) if is_target(left) => (Operation::Remove, Some(&**right)),
         Some(Expr::Arithmetic(left, '+', right)) if is_target(right) => (Operation::Prepend, Some(&**left)),
-        _ => (Operation::Set, value),
+        Some(_) => (Operation::Set, value),
+        None => (Operation::Delete, None),
     };
     let (key, ty) = match (operation, &column.ty) {
         _ if column.kind.is_key() => invalid!("PRIMARY KEY part {name} cannot be modified"),
-        (Operation::Set, Type::Counter) if value.is_some() => {
+        (Operation::Set, Type::Counter) => {
             invalid!("Cannot set the value of counter column {name} (counters can only be incremented or decremented)")
         }
-        (Operation::Set, _) | (Operation::Add | Operation::Remove, Type::Counter) => (Term::NULL, column.ty.clone()),
+        (Operation::Set | Operation::Delete, _) | (Operation::Add | Operation::Remove, Type::Counter) => {
+            (Term::NULL, column.ty.clone())
+        }
         _ if !column.is_multi_cell => invalid!("Invalid operation for column {name} of type {}", column.type_name()),
         (Operation::SetElement, ty) if value.is_none() || !matches!(ty, Type::Set(_)) => {
             binder.subscript(target, ty)?

@@ -1,14 +1,17 @@
 //! `INSERT`, `UPDATE`, `DELETE` and batches. A request's statements are evaluated into mutations, which one serializable
-//! transaction applies in order.
+//! transaction merges into the rows by their timestamps.
 
 mod bind;
 mod change;
 mod condition;
+mod merge;
 mod mutation;
 
+use std::collections::BTreeMap;
 use std::hash::BuildHasher;
 use std::rc::Rc;
 
+use cairn_cql_protocol::ast::BatchKind;
 use cairn_cql_protocol::response::Response;
 use cairn_cql_protocol::value::json::{self, Dialect};
 use cairn_cql_protocol::value::{self, text};
@@ -17,13 +20,13 @@ use rustc_hash::FxBuildHasher;
 
 use change::{Change, Operation};
 use condition::{Check, Condition};
-use mutation::{Edit, Mutation};
+use mutation::{Edit, Mutation, RequestTime};
 
 use crate::expr::{Scope, Term};
 use crate::restrictions::{Restrictions, check_key_count};
 use crate::schema::{Origin, Table, options};
 use crate::sql::transact;
-use crate::storage::row::null_if_empty;
+use crate::storage::row::{Timestamp, null_if_empty};
 use crate::{Error, Result, Type, Value, invalid};
 
 pub(crate) struct Write {
@@ -33,6 +36,7 @@ pub(crate) struct Write {
     is_insert: bool,
     effect: Effect,
     ttl: Option<Term>,
+    timestamp: Option<Term>,
     condition: Option<Condition>,
 }
 
@@ -59,17 +63,48 @@ impl Write {
             _ => Ok(Some(seconds * 1000)),
         }
     }
+
+    fn timestamp(&self, scope: &Scope<'_>) -> Result<Option<Timestamp>> {
+        match self.timestamp.as_ref().map(|timestamp| timestamp.evaluate(scope)).transpose()? {
+            None | Some(Value::Unset) => Ok(None),
+            Some(Value::Int(Timestamp::MIN)) => invalid!("Out of bound timestamp, must be above {}", Timestamp::MIN),
+            Some(Value::Int(timestamp)) => Ok(Some(timestamp)),
+            Some(_) => invalid!("Invalid null value of timestamp"),
+        }
+    }
 }
 
 /// The evaluated writes of one request.
-#[derive(Default)]
 pub(crate) struct WriteSet<'a> {
+    batch: Option<BatchKind>,
+    first: Option<&'a Write>,
     mutations: Vec<Mutation<'a>>,
     checks: Vec<Check<'a>>,
 }
 
 impl<'a> WriteSet<'a> {
+    pub(crate) fn new(batch: Option<BatchKind>) -> Self {
+        Self { batch, first: None, mutations: Vec::new(), checks: Vec::new() }
+    }
+
+    /// Checks that a batch may contain a write.
+    fn admit(&mut self, write: &'a Write) -> Result<()> {
+        let (first, is_counter) = (*self.first.get_or_insert(write), write.table.has_counters);
+        match self.batch {
+            Some(BatchKind::Counter) if !is_counter => {
+                invalid!("Cannot include non-counter statement in a counter batch")
+            }
+            Some(BatchKind::Logged) if is_counter => invalid!("Cannot include a counter statement in a logged batch"),
+            _ if first.table.has_counters != is_counter => {
+                invalid!("Counter and non-counter mutations cannot exist in the same batch")
+            }
+            _ => Ok(()),
+        }
+    }
+
     pub(crate) fn add(&mut self, write: &'a Write, scope: Scope<'a>) -> Result<()> {
+        self.admit(write)?;
+        let timestamp = write.timestamp(&scope)?;
         let (table, mut changes) = (&*write.table, Vec::new());
         let mut keys = write.restrictions.keys(table, &scope)?;
         match &write.effect {
@@ -97,7 +132,7 @@ impl<'a> WriteSet<'a> {
         if let Some((store, edit)) = table.statics.as_ref().zip(static_edit.map(Rc::new)) {
             let partitions = keys.chunk_by(|a, b| a[..table.partition_len] == b[..table.partition_len]);
             let partitions = partitions.map(|keys| keys[0][..table.partition_len].to_vec());
-            self.mutations.extend(partitions.map(|key| Mutation { table, store, key, edit: edit.clone() }));
+            self.mutations.extend(partitions.map(|key| Mutation { table, store, key, edit: edit.clone(), timestamp }));
         }
         if let Some(edit) = row_edit.map(Rc::new) {
             self.mutations.extend(keys.into_iter().map(|key| Mutation {
@@ -105,6 +140,7 @@ impl<'a> WriteSet<'a> {
                 store: &table.rows,
                 key,
                 edit: edit.clone(),
+                timestamp,
             }));
         }
         check_key_count(self.mutations.len())
@@ -124,21 +160,60 @@ impl<'a> WriteSet<'a> {
         mask
     }
 
-    pub(crate) async fn commit(&self, session: &mut Session, is_batch: bool) -> Result<Response> {
-        let is_single = self.mutations.len() == 1 && self.checks.is_empty();
-        if is_single && self.mutations[0].apply_blindly(session).await? {
-            return Ok(Response::void());
+    /// Groups the mutations by row, in the order of the statements. A range deletion follows all writes of its store,
+    /// because it must remove those with the same timestamp even if it leaves no tombstone.
+    fn steps(&self) -> Vec<Vec<&Mutation<'a>>> {
+        let numbered = || self.mutations.iter().enumerate();
+        let last_of_store: BTreeMap<&str, usize> = numbered().map(|(at, own)| (own.store.name.as_str(), at)).collect();
+        let (mut first_of_row, mut steps) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
+        for (at, mutation) in numbered() {
+            let store = mutation.store.name.as_str();
+            let place = match mutation.is_range() {
+                true => (last_of_store[store], Some(at)),
+                false => (*first_of_row.entry((store, &mutation.key)).or_insert(at), None),
+            };
+            steps.entry(place).or_default().push(mutation);
         }
+        steps.into_values().collect()
+    }
+
+    /// Commits the writes. `timestamp` is the client's default.
+    pub(crate) async fn commit(&self, session: &mut Session, timestamp: Option<Timestamp>) -> Result<Response> {
+        let is_conditional = !self.checks.is_empty();
+        if is_conditional && self.mutations.iter().any(|mutation| mutation.timestamp.is_some()) {
+            invalid!("Cannot provide custom timestamp for conditional BATCH");
+        }
+        let time = RequestTime::new(timestamp, is_conditional);
+        let mut response = match &self.mutations[..] {
+            [only] if only.table.tombstones.is_none() && !is_conditional => {
+                match only.apply_blindly(session, time).await? {
+                    true => Response::void(),
+                    false => Box::pin(self.apply(session, time, false)).await?,
+                }
+            }
+            _ => Box::pin(self.apply(session, time, true)).await?,
+        };
+        if timestamp.is_some()
+            && let Some(warning) = self.mutations.iter().find_map(|mutation| mutation.table.timestamp_warning())
+        {
+            response.warn(&warning);
+        }
+        Ok(response)
+    }
+
+    /// Tests the conditions and applies the mutations, in one transaction.
+    async fn apply(&self, session: &mut Session, time: RequestTime, tries_blindly: bool) -> Result<Response> {
+        let steps = self.steps();
         let work = async |session: &mut Session| -> Result<Response> {
-            let (is_applied, response) = condition::test_all(session, &self.checks, is_batch).await?;
-            for mutation in self.mutations.iter().filter(|_| is_applied) {
-                if is_single || !mutation.apply_blindly(session).await? {
-                    mutation.apply_to_old_row(session).await?;
+            let (is_applied, response) = condition::test_all(session, &self.checks, self.batch.is_some()).await?;
+            for step in steps.iter().filter(|_| is_applied) {
+                if !(tries_blindly && step.len() == 1 && step[0].apply_blindly(session, time).await?) {
+                    mutation::apply_to_old_row(session, step, time).await?;
                 }
             }
             Ok(response)
         };
-        Box::pin(transact(session, Mode::ReadWrite, work)).await
+        transact(session, Mode::ReadWrite, work).await
     }
 }
 

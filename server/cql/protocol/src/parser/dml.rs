@@ -1,7 +1,7 @@
 //! `SELECT`, `INSERT`, `UPDATE`, `DELETE` and `BATCH`.
 
 use super::Parser;
-use crate::ast::{Action, Condition, Expr, Select, Statement, Write};
+use crate::ast::{Action, BatchKind, Condition, Expr, Select, Statement, Using, Write};
 use crate::error::Result;
 use crate::invalid;
 
@@ -10,9 +10,9 @@ impl Parser<'_> {
         if self.eat("SELECT") {
             Ok(Statement::Select(self.select()?.into()))
         } else if self.eat("BEGIN") {
-            Ok(Statement::Write { writes: self.batch()?, is_batch: true })
+            self.batch()
         } else if let Some(write) = self.write()? {
-            Ok(Statement::Write { writes: vec![write], is_batch: false })
+            Ok(Statement::Write { writes: vec![write], batch: None })
         } else {
             Ok(Statement::Command(self.command()?.into()))
         }
@@ -41,32 +41,41 @@ impl Parser<'_> {
         })
     }
 
-    fn batch(&mut self) -> Result<Vec<Write>> {
-        self.eat_any(&["UNLOGGED", "COUNTER"]);
+    fn batch(&mut self) -> Result<Statement> {
+        let kind = match self.eat_any(&["UNLOGGED", "COUNTER"]) {
+            None => BatchKind::Logged,
+            Some("UNLOGGED") => BatchKind::Unlogged,
+            Some(_) => BatchKind::Counter,
+        };
         self.expect("BATCH")?;
-        if self.using()?.is_some() {
+        let (shared, mut writes) = (self.using()?, Vec::new());
+        if shared.ttl.is_some() {
             invalid!("Global TTL on the BATCH statement is not supported");
         }
-        let mut writes = Vec::new();
-        while let Some(write) = self.write()? {
+        while let Some(mut write) = self.write()? {
+            if let Some(timestamp) = &shared.timestamp
+                && write.using.timestamp.replace(timestamp.clone()).is_some()
+            {
+                invalid!("Timestamp must be set either on BATCH or individual statements");
+            }
             writes.push(write);
             self.eat(";");
         }
-        self.expect("APPLY BATCH").map(|()| writes)
+        self.expect("APPLY BATCH").map(|()| Statement::Write { writes, batch: Some(kind) })
     }
 
     fn write(&mut self) -> Result<Option<Write>> {
-        let (table, ttl, action);
+        let (table, using, action);
         if self.eat("INSERT") {
             return self.insert().map(Some);
         } else if self.eat("UPDATE") {
-            (table, ttl) = (self.name()?, self.using()?);
+            (table, using) = (self.name()?, self.using()?);
             self.expect("SET")?;
             action = Action::Update(self.separated(",", Self::assignment)?);
         } else if self.eat("DELETE") {
             action = Action::Delete(self.until("FROM", Self::expr)?);
-            (table, ttl) = (self.name()?, None);
-            self.refuse("", &["USING TIMESTAMP"])?;
+            table = self.name()?;
+            using = Using { ttl: None, timestamp: self.clause("USING TIMESTAMP", Self::expr)? };
         } else {
             return Ok(None);
         }
@@ -76,7 +85,7 @@ impl Parser<'_> {
             true => Some(Condition::Exists(true)),
             false => self.clause("IF", Self::relations)?.map(Condition::Columns),
         };
-        Ok(Some(Write { table, action, ttl, relations, condition }))
+        Ok(Some(Write { table, action, using, relations, condition }))
     }
 
     fn insert(&mut self) -> Result<Write> {
@@ -91,7 +100,7 @@ impl Parser<'_> {
             Action::Insert(columns, self.until(")", Self::expr)?)
         };
         let condition = self.eat("IF NOT EXISTS").then_some(Condition::Exists(false));
-        Ok(Write { table, action, ttl: self.using()?, relations: Vec::new(), condition })
+        Ok(Write { table, action, using: self.using()?, relations: Vec::new(), condition })
     }
 
     fn assignment(&mut self) -> Result<(Expr, Expr)> {
@@ -103,12 +112,15 @@ impl Parser<'_> {
         Ok((target, value))
     }
 
-    /// Parses `USING`, and returns the TTL.
-    fn using(&mut self) -> Result<Option<Expr>> {
-        let option = |parser: &mut Self| {
-            parser.refuse("USING ", &["TIMESTAMP"])?;
-            parser.expect("TTL").and_then(|()| parser.expr())
-        };
-        Ok(self.clause("USING", |parser| parser.separated("AND", option))?.and_then(|mut ttls| ttls.pop()))
+    fn using(&mut self) -> Result<Using> {
+        let (mut using, mut introduction) = (Using::default(), "USING");
+        while self.eat(introduction) {
+            match self.eat_any(&["TTL", "TIMESTAMP"]).ok_or_else(|| self.expected("'TTL' or 'TIMESTAMP'"))? {
+                "TTL" => using.ttl = Some(self.expr()?),
+                _ => using.timestamp = Some(self.expr()?),
+            }
+            introduction = "AND";
+        }
+        Ok(using)
     }
 }
