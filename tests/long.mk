@@ -6,6 +6,7 @@ help::
 	@echo "  crash [CAIRN_CRASHES=1000]    kill the server and truncate its WAL under load"
 	@echo "  engine-examples               create, lint, verify and measure the template engine and the fjall engine"
 	@echo "  kafka-crash                   kill the server 200 times while it reads and writes Kafka topics"
+	@echo "  kafka-election                send 100,000 rows to a broker with a 256 kB limit, through an election of 10 s"
 	@echo "  faults [CAIRN_FAULTS=500]     inject disk errors, one at a time"
 	@echo "  troubles [ROUNDS=100]         check histories while nine instances crash, pause and are replaced"
 	@echo "  handovers                     run the SQL corpus with hand-overs between cores and between instances"
@@ -70,6 +71,9 @@ kafka-crash: export CAIRN_CRASHES ?= 200
 kafka-crash: server
 	$(E2E) kafka::kills --nocapture
 
+kafka-election: server
+	CAIRN_ROUNDS=10 $(E2E) kafka::sinks_deliver --nocapture
+
 faults: export CAIRN_FAULTS ?= 500
 faults: server
 	$(E2E) faults:: --nocapture --test-threads=1
@@ -78,7 +82,7 @@ faults: server
 troubles: server
 	CAIRN_ROUNDS=$(ROUNDS) $(E2E) troubled_histories::histories_ --nocapture --test-threads=1
 
-.PHONY: kafka-crash handovers partitions
+.PHONY: kafka-crash kafka-election handovers partitions
 handovers: server
 	CAIRN_CORPUS_PARTS=1 CAIRN_HANDOVERS=4 $(E2E) sql::answers_are_the_same_after_a_handover --include-ignored --nocapture
 

@@ -1,7 +1,6 @@
 """Subscriptions that read from a scripted broker."""
 
 import gzip
-import re
 import ssl
 import subprocess
 import tempfile
@@ -70,7 +69,8 @@ def new_partitions_are_read_from_their_beginning():
 def lost_and_unreadable_batches_stop_the_worker_with_a_remedy():
     corrupt = (1, batch(1, 1, {1: b"X"})[1][:-2] + b"Y\0")
     huge = batch(2, 4, {2: bytes(65 << 20)}, 1, compress=gzip.compress)
-    broker = Broker([batch(0, 0, {0: b"a"}), corrupt, huge, batch(5, 5, {5: b"b"})])
+    cut_short = batch(5, 5, {5: b"X"}, compress=lambda records: records[:-1])
+    broker = Broker([batch(0, 0, {0: b"a"}), corrupt, huge, cut_short, batch(6, 6, {6: b"b"})])
 
     def skip(cause, offset):
         until_error(cause, f"SET (skip_to = '0:{offset}')")
@@ -79,10 +79,11 @@ def lost_and_unreadable_batches_stop_the_worker_with_a_remedy():
     with reading(broker.url):
         skip("redundancy check", 2)
         skip("exceeds 64 MiB", 5)
+        skip("messages is malformed", 6)
         until_read("ab")
         broker.earliest = 9
         broker.partitions = [[batch(9, 9, {9: b"c"})]]
-        skip("offsets 6 to 8", 9)
+        skip("offsets 7 to 8", 9)
         until_read("abc")
         broker.partitions = [[batch(0, 0, {0: b"X"})]]
         until_error("beyond the end")
@@ -145,30 +146,6 @@ def connect_false_contacts_no_broker():
         equal((sql("SELECT subenabled FROM pg_subscription"), broker.connections), ([(False,)], 0))
         sql("ALTER SUBSCRIPTION s ENABLE")
         until_read("a")
-
-
-@check
-def a_delayed_write_of_a_stopped_sink_is_fenced() -> None:
-    broker = Broker([])
-    broker.delayed = delayed = []
-    sql("CREATE TABLE stock (id int PRIMARY KEY, n int); CREATE PUBLICATION stock FOR TABLE stock")
-
-    def newest() -> list[bytes]:
-        return re.findall(rb'"n":(\d)', b"".join(broker.written))[-1:]
-
-    with subscription(broker.url, "copy_data = 0", "PUBLICATION stock"):
-        sql("INSERT INTO stock VALUES (1, 1)")
-        until(lambda: bool(delayed), True)
-        sql("ALTER SUBSCRIPTION s SET PUBLICATION stock")  # This waits for the worker to end.
-        broker.delayed = None
-        sql("UPDATE stock SET n = 2")
-        until(newest, [b"2"])
-        broker.append(delayed[0])
-        equal(newest(), [b"2"])
-        # After the data directory has been replaced by an older copy, the brokers know a later epoch.
-        broker.epochs = dict.fromkeys(broker.epochs, 30_000)
-        sql("UPDATE stock SET n = 3")
-        until(newest, [b"3"])
 
 
 @check

@@ -1,11 +1,10 @@
 """A broker that serves given record batches, for what the mock cluster lacks: aborted transactions, compaction,
-deleted offsets, new partitions, unclean elections, corruption, delayed writes, TLS and SASL. It speaks the oldest
+deleted offsets, new partitions, unclean elections, corruption, TLS and SASL. It speaks the oldest
 versions that Cairn accepts, or the oldest with leader epochs."""
 
 import hashlib
 import hmac
 import io
-import itertools
 import socketserver
 import threading
 import time
@@ -62,43 +61,30 @@ def array(items):
 class Broker(socketserver.ThreadingTCPServer):
     daemon_threads = True
 
-    def __init__(self, batches, aborted=(), tls=None, mechanism=None):
+    def __init__(self, batches, aborted=(), tls=None, mechanism=None, handler=None):
         """An aborted transaction is its producer, its first offset and that of its marker."""
-        super().__init__(("127.0.0.1", 0), Connection)
+        super().__init__(("127.0.0.1", 0), handler or Connection)
         self.partitions, self.aborted, self.tls, self.mechanism = [batches], aborted, tls, mechanism
         self.earliest, self.batches_per_fetch, self.connections = 0, 100, 0
-        self.producer_ids, self.epochs, self.written = itertools.count(100), {}, []
+        self.request_max = 104_857_600
         # If this is a number, the broker reports it and refuses requests for other epochs.
         self.leader_epoch = None
-        # While this is a list, it receives the produced batches, which get no response.
-        self.delayed = None
         self.url = f"kafka://127.0.0.1:{self.server_address[1]}/t"
         threading.Thread(target=self.serve_forever, daemon=True).start()
-
-    def append(self, records: bytes) -> int:
-        """Stores a batch, unless its producer has written with a later epoch. Returns the error code."""
-        producer, epoch = unpack(">qh", records[43:53])
-        if epoch < self.epochs.get(producer, 0):
-            return 47
-        self.epochs[producer] = epoch
-        self.written.append(records)
-        return 0
 
 
 class Connection(socketserver.BaseRequestHandler):
     def handle(self):
         self.server.connections += 1
         self.is_logged_in, self.transcript = not self.server.mechanism, None
-        self.calls = {1: (4, self.fetch), 2: (2, self.list_offsets), 3: (4, self.metadata)}
-        self.calls |= {17: (1, self.handshake), 18: (0, self.versions), 36: (0, self.authenticate)}
-        self.calls |= {0: (3, self.produce), 22: (0, self.init_producer_id)}
         self.has_epochs = self.server.leader_epoch is not None
-        if self.has_epochs:
-            self.calls |= {1: (9, self.fetch_in_epoch), 3: (7, self.metadata), 23: (2, self.end_of_epoch)}
+        self.calls = self.offered()
         try:
             stream = self.server.tls.wrap_socket(self.request, server_side=True) if self.server.tls else self.request
             requests = stream.makefile("rb")
             while length := requests.read(4):
+                if unpack(">i", length)[0] > self.server.request_max:
+                    return  # Kafka gives no answer either.
                 self.body = io.BytesIO(requests.read(*unpack(">i", length)))
                 key, version, correlation, client = self.take(">hhih")
                 self.body.read(client)
@@ -106,6 +92,14 @@ class Connection(socketserver.BaseRequestHandler):
                 stream.sendall(blob(pack(">i", correlation) + self.calls[key][1]()))
         except OSError:
             return  # The client has left.
+
+    def offered(self):
+        """Returns the version and the method of each request."""
+        calls = {1: (4, self.fetch), 2: (2, self.list_offsets), 3: (4, self.metadata)}
+        calls |= {17: (1, self.handshake), 18: (0, self.versions), 36: (0, self.authenticate)}
+        if self.has_epochs:
+            calls |= {1: (9, self.fetch_in_epoch), 3: (7, self.metadata), 23: (2, self.end_of_epoch)}
+        return calls
 
     def take(self, layout):
         return unpack(layout, self.body.read(calcsize(layout)))
@@ -118,10 +112,13 @@ class Connection(socketserver.BaseRequestHandler):
 
     def metadata(self):
         broker = pack(">i", 1) + string(b"127.0.0.1") + pack(">ih", self.server.server_address[1], -1)
-        replicas = pack(">iiii", self.server.leader_epoch, 0, 0, 0) if self.has_epochs else bytes(8)
-        partitions = [pack(">hii", 0, index, 1) + replicas for index in range(len(self.server.partitions))]
+        partitions = self.partition_metadata()
         topic = pack(">h", 0 if partitions else 3) + string(b"t") + b"\0" + array(partitions)
         return bytes(4) + array([broker]) + string(b"scripted") + pack(">i", 1) + array([topic])
+
+    def partition_metadata(self):
+        replicas = pack(">iiii", self.server.leader_epoch, 0, 0, 0) if self.has_epochs else bytes(8)
+        return [pack(">hii", 0, index, 1) + replicas for index in range(len(self.server.partitions))]
 
     def list_offsets(self):
         partition, edge = self.take(">16xiq")
@@ -157,17 +154,6 @@ class Connection(socketserver.BaseRequestHandler):
         epochs = [(*unpack(">i", data[12:16]), last + 1) for last, data in self.server.partitions[index]]
         epoch, end = max((epoch, end) for epoch, end in epochs if epoch <= wanted)
         return bytes(4) + array([string(b"t") + array([pack(">hiiq", 0, index, epoch, end)])])
-
-    def init_producer_id(self) -> bytes:
-        return pack(">ihqh", 0, 0, next(self.server.producer_ids), 0)
-
-    def produce(self) -> bytes:
-        topic = self.body.read(*self.take(">12xh"))
-        records = self.body.read(*self.take(">8xi"))
-        if (delayed := self.server.delayed) is not None:
-            delayed.append(records)
-            raise ConnectionError
-        return array([string(topic) + array([pack(">ihqq", 0, self.server.append(records), 0, -1)])]) + bytes(4)
 
     def handshake(self):
         offered = string(self.server.mechanism.encode())

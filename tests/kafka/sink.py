@@ -134,6 +134,18 @@ def a_full_identity_keeps_a_key_that_is_renamed_later() -> None:
 
 
 @check
+def librdkafka_reads_every_compression():
+    sql("CREATE TABLE packed (id int PRIMARY KEY, v text); CREATE PUBLICATION packed FOR TABLE packed")
+    sql("INSERT INTO packed SELECT n, repeat('x', 1000) FROM generate_series(1, 200) n")
+    cluster.create("shop.public.packed")
+    for count, compression in enumerate(["gzip", "snappy", "lz4", "zstd", "none"], 1):
+        with subscription(URL, f"compression = {compression}", "PUBLICATION packed"):
+            until("SELECT applied FROM cairn_subscription", [(200,)])
+    rows = [{"id": n, "v": "x" * 1000} for n in range(1, 201)]
+    equal([value["after"] for _, value in events("packed")], rows * count)
+
+
+@check
 def wrong_definitions_are_refused():
     assert refusal(f"CREATE SUBSCRIPTION s CONNECTION '{URL}' PUBLICATION missing").startswith("42704")
     assert refusal(f"CREATE SUBSCRIPTION s CONNECTION '{URL}' PUBLICATION p WITH (format = avro)").startswith("22023")

@@ -1,4 +1,4 @@
-//! Kafka subscriptions, against librdkafka's mock cluster and a scripted broker. Most checks are scripts in `kafka/`.
+//! Kafka subscriptions, against librdkafka's mock cluster and scripted brokers. Most checks are scripts in `kafka/`.
 //!
 //! `CAIRN_CRASHES` sets the number of kills.
 
@@ -28,6 +28,7 @@ fn run_checks(server: &Server, script: Command) {
     let output = server.client_command(script).output().unwrap();
     let (report, errors) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success() && report.ends_with("checks passed\n"), "{report}\n{errors}\n{}", server.stderr());
+    print!("{report}");
     assert!(!server.stderr().contains("cret@"), "the log has a password:\n{}", server.stderr());
 }
 
@@ -44,6 +45,16 @@ fn scripted_responses_are_understood() {
 #[test]
 fn publications_fill_topics() {
     run_checks(&Server::start(&[]), script("sink"));
+}
+
+#[test]
+fn sinks_deliver_through_limits_and_elections() {
+    run_checks(&Server::start(&[]), script("delivery"));
+}
+
+#[test]
+fn envelopes_and_schemas_are_understood() {
+    run_checks(&Server::start(&[]), script("envelopes"));
 }
 
 pub(crate) fn write_fixture(name: &str) {

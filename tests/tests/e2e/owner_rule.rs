@@ -64,6 +64,7 @@ const SESSIONS: &[(&str, Rule)] = &[
     ("replication/logical/kafka/src/lib.rs", OWN_TABLES),
     ("replication/logical/kafka/src/sink/mod.rs", Probed(kafka_sources_and_sinks)),
     ("replication/logical/kafka/src/sink/snapshot.rs", Probed(kafka_sources_and_sinks)),
+    ("replication/logical/kafka/src/sink/supervisor.rs", Probed(kafka_sources_and_sinks)),
     ("replication/logical/kafka/src/source/mod.rs", Probed(kafka_sources_and_sinks)),
     ("replication/logical/launcher/src/store.rs", Probed(a_live_copy)),
     ("sql/publisher/src/connection.rs", Exempt("it only exports a snapshot")),
@@ -486,6 +487,12 @@ fn kafka_sources_and_sinks() {
     admin.ok(&format!("create subscription sink connection 'kafka://{address}/out' publication p"));
     until_applied(&mut admin, "select applied from cairn_subscription where name = 'sink'", "2");
     assert_seen(&mut admin, "");
+
+    admin.ok("create table wide as select repeat('x', 2000) as v; create publication w for table wide");
+    let options = "dead_letter = 'own.bad', max_request_size = 1024, compression = none";
+    admin.ok(&format!("create subscription wide connection 'kafka://{address}/out' publication w with ({options})"));
+    until_applied(&mut admin, "select rejected from cairn_subscription where name = 'wide'", "1");
+    assert_seen(&mut admin, "dead_letter");
     drop(requests);
     broker.wait().unwrap();
 }

@@ -13,7 +13,8 @@
 //!
 //! - A source stores each committed message once, in its partition's order. Only the offsets in the database count.
 //! - Only a data error rejects a message. Any other error stops the worker before that message.
-//! - A sink confirms a position only after all in-sync replicas have the changes before it.
+//! - A sink confirms a position only after all in-sync replicas, or its dead-letter table, have the changes before it.
+//! - A sink retries in place, because only a new worker repeats messages.
 //! - Responses, decompressed batches and decoded messages have size limits.
 //!
 //! ## Reading order

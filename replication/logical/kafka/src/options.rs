@@ -4,8 +4,22 @@ use std::collections::BTreeMap;
 
 use cairn_client::{Error, Result};
 use cairn_subscriber::parse_boolean;
+use kafka_protocol::records::Compression;
 
-use crate::client::{Address, Edge, Offsets};
+use crate::client::{Address, Edge, Offsets, ProducerSettings};
+
+/// A broker's default `socket.request.max.bytes`.
+const REQUEST_BYTES: usize = 100 << 20;
+const REQUEST_BYTES_MIN: usize = 1024;
+
+/// Every Kafka client can read gzip without a further library.
+const CODECS: [(&str, Compression); 5] = [
+    ("gzip", Compression::Gzip),
+    ("snappy", Compression::Snappy),
+    ("lz4", Compression::Lz4),
+    ("zstd", Compression::Zstd),
+    ("none", Compression::None),
+];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Format {
@@ -13,6 +27,36 @@ pub(crate) enum Format {
     Avro,
     Raw,
 }
+
+/// What surrounds the fields of a row in a message.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Envelope {
+    /// Kafka Connect's, if the message would otherwise fill no column.
+    Auto,
+    Connect,
+    /// A change event, with or without Kafka Connect's envelope around it.
+    Debezium,
+}
+
+/// The unit of a number that stands for a time, with its length in nanoseconds.
+#[derive(Clone, Copy)]
+pub(crate) enum TimeUnit {
+    Second = 1_000_000_000,
+    Millisecond = 1_000_000,
+    Microsecond = 1_000,
+    Nanosecond = 1,
+}
+
+const ENVELOPES: [(&str, Envelope); 3] =
+    [("auto", Envelope::Auto), ("connect", Envelope::Connect), ("debezium", Envelope::Debezium)];
+
+const TIME_UNITS: [(&str, Option<TimeUnit>); 5] = [
+    ("auto", None),
+    ("s", Some(TimeUnit::Second)),
+    ("ms", Some(TimeUnit::Millisecond)),
+    ("us", Some(TimeUnit::Microsecond)),
+    ("ns", Some(TimeUnit::Nanosecond)),
+];
 
 /// A part of a message that can fill a column.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -37,6 +81,8 @@ const PARTS: [(&str, Part); 6] = [
 /// The options of a subscription that reads a topic.
 pub(crate) struct SourceOptions {
     pub(crate) format: Format,
+    pub(crate) envelope: Envelope,
+    pub(crate) time_unit: Option<TimeUnit>,
     /// The launcher has qualified and quoted this name and the next.
     pub(crate) table: String,
     pub(crate) dead_letter: Option<String>,
@@ -54,6 +100,16 @@ impl SourceOptions {
         let format =
             unread.choose("format", &[("json", Format::Json), ("avro", Format::Avro), ("raw", Format::Raw)])?;
         check_registry(address, format)?;
+        let (envelope, time_unit) = (unread.choose("envelope", &ENVELOPES)?, unread.choose("time_unit", &TIME_UNITS)?);
+        if format == Format::Raw && (envelope != Envelope::Auto || time_unit.is_some()) {
+            return Err(Error::new("22023", "envelope and time_unit do not apply to format = raw"));
+        } else if format == Format::Avro && envelope == Envelope::Connect {
+            return Err(Error::new("22023", "envelope = connect applies only to format = json"));
+        }
+        let mut modes = [("insert", false), ("upsert", true)];
+        if envelope == Envelope::Debezium {
+            modes.reverse();
+        }
         let mut parts = BTreeMap::new();
         for (option, part) in PARTS {
             let default = || (format == Format::Raw && part == Part::Value).then(|| "value".to_owned());
@@ -69,10 +125,12 @@ impl SourceOptions {
         })?;
         let parsed = Self {
             format,
+            envelope,
+            time_unit,
             table,
             parts,
             dead_letter: unread.take("dead_letter"),
-            upserts: unread.choose("mode", &[("insert", false), ("upsert", true)])?,
+            upserts: unread.choose("mode", &modes)?,
             start: unread.choose("start", &[("earliest", Edge::Earliest), ("latest", Edge::Latest)])?,
             skip_to: unread.take("skip_to").map(|text| parse_offsets(&text)).transpose()?.unwrap_or_default(),
             consumer_group: unread.take("consumer_group"),
@@ -88,6 +146,9 @@ pub(crate) struct SinkOptions {
     pub(crate) copy_data: bool,
     /// Whether a message without a value follows each delete, so that compaction removes the key.
     pub(crate) tombstones: bool,
+    /// The table for messages that are too large. The launcher has qualified and quoted its name.
+    pub(crate) dead_letter: Option<String>,
+    pub(crate) producer: ProducerSettings,
 }
 
 impl SinkOptions {
@@ -96,7 +157,19 @@ impl SinkOptions {
         check_registry(address, unread.choose("format", &[("json", Format::Json)])?)?;
         let slot = unread.take("slot_name").filter(|slot| slot != "none");
         let slot = slot.ok_or_else(|| Error::new("22023", "a subscription that writes to Kafka needs a slot_name"))?;
-        let parsed = Self { slot, copy_data: unread.flag("copy_data")?, tombstones: unread.flag("tombstones")? };
+        let request_bytes_max = unread.take("max_request_size").map_or(Ok(REQUEST_BYTES), |text| {
+            text.parse().ok().filter(|bytes| (REQUEST_BYTES_MIN..=i32::MAX as usize).contains(bytes)).ok_or_else(|| {
+                invalid_value("max_request_size", &text)
+                    .with_hint(format!("It is a number of bytes from {REQUEST_BYTES_MIN} to {}.", i32::MAX))
+            })
+        })?;
+        let parsed = Self {
+            slot,
+            copy_data: unread.flag("copy_data")?,
+            tombstones: unread.flag("tombstones")?,
+            dead_letter: unread.take("dead_letter"),
+            producer: ProducerSettings { compression: unread.choose("compression", &CODECS)?, request_bytes_max },
+        };
         unread.finish().map(|()| parsed)
     }
 }

@@ -8,12 +8,11 @@ use std::collections::HashSet;
 
 use bytes::{Buf, Bytes};
 use kafka_protocol::messages::fetch_response::AbortedTransaction;
-use kafka_protocol::records::{Compression, RecordBatchDecoder, TimestampType};
+use kafka_protocol::records::{RecordBatchDecoder, TimestampType};
 
 use super::cluster::NO_EPOCH;
 use super::compression::decompress;
-
-pub(crate) use kafka_protocol::records::Record as Message;
+use super::record::Message;
 
 /// Positions in a batch's header. The library does not return the last offset and the append time.
 const LENGTH_AT: usize = 8;
@@ -52,7 +51,7 @@ impl Batches {
         Self { input, upcoming: aborted, aborting: HashSet::new() }
     }
 
-    fn committed_messages(&mut self, mut batch: Bytes, end: i64) -> Result<Vec<Message>, String> {
+    fn committed_messages(&mut self, batch: Bytes, end: i64) -> Result<Vec<Message>, String> {
         while let Some(begun) = self.upcoming.pop_if(|transaction| transaction.first_offset < end) {
             self.aborting.insert(begun.producer_id.0);
         }
@@ -60,23 +59,29 @@ impl Batches {
             return Err(format!("it has more than {MESSAGES_MAX} messages"));
         }
         let appended = (&batch[MAX_TIMESTAMP_AT..]).get_i64();
-        let decompressor =
-            |input: &mut Bytes, compression: Compression| decompress(input, compression).map_err(Into::into);
-        let decoded = RecordBatchDecoder::decode_with_custom_compression(&mut batch, Some(decompressor));
-        let mut messages = decoded.map_err(|error| error.to_string())?.records;
+        // This also verifies the checksum.
+        let headers = RecordBatchDecoder::decode_batch_info(&mut batch.clone()).map_err(|error| error.to_string())?;
+        let header = headers.first().ok_or("it has no header")?;
+        let mut input =
+            decompress(&batch.slice(HEADER_BYTES..), header.compression).map_err(|error| error.to_string())?;
+        let mut messages = Vec::with_capacity((header.record_count as usize).min(input.len()));
+        for _ in 0..header.record_count {
+            let message = Message::decode(&mut input, header.min_offset, header.min_timestamp);
+            messages.push(message.ok_or("one of its messages is malformed")?);
+        }
         if !messages.iter().map(|message| message.offset).chain([end]).is_sorted_by(|before, after| before < after) {
             return Err("its offsets are out of order".to_owned());
         }
         match messages.first() {
-            Some(marker) if marker.control => {
+            Some(marker) if header.control => {
                 // The key has a version and a type, which is 0 for an abort marker.
                 if matches!(marker.key.as_deref(), Some([_, _, 0, 0, ..])) {
-                    self.aborting.remove(&marker.producer_id);
+                    self.aborting.remove(&header.producer_id);
                 }
                 messages.clear();
             }
-            Some(first) if first.transactional && self.aborting.contains(&first.producer_id) => messages.clear(),
-            Some(first) if first.timestamp_type == TimestampType::LogAppend => {
+            _ if header.transactional && self.aborting.contains(&header.producer_id) => messages.clear(),
+            _ if header.timestamp_type == TimestampType::LogAppend => {
                 messages.iter_mut().for_each(|message| message.timestamp = appended);
             }
             _ => {}

@@ -14,11 +14,12 @@ use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, StreamOwned};
 
 use super::address::{Address, Endpoint};
-use super::{CONNECTION_FAILURE, Interrupt, check_code, protocol_error, sasl};
+use super::{CONNECTION_FAILURE, Interrupt, check_code, protocol_error, sasl, sleep_until};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a broker may neither send nor accept a byte.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
+const THROTTLE_MAX: Duration = Duration::from_secs(600);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const RESPONSE_BYTES_MAX: u32 = 64 << 20;
 
@@ -29,15 +30,25 @@ pub(super) trait Request: Encodable + HeaderVersion {
     const OLDEST: i16;
     const NEWEST: i16;
     type Response: Decodable + HeaderVersion;
+
+    /// Returns how long a client that has exceeded its quota must wait (KIP-219). For earlier versions, the broker has
+    /// delayed the response instead.
+    fn throttle_ms(_response: &Self::Response, _version: i16) -> i32 {
+        0
+    }
 }
 
 macro_rules! requests {
-    ($($key:ident: $request:ident -> $response:ident, $oldest:literal to $newest:literal;)*) => {$(
+    ($($key:ident: $request:ident -> $response:ident, $oldest:literal to $newest:literal $(, waits from $waits:literal)?;)*) => {$(
         impl Request for messages::$request {
             const KEY: ApiKey = ApiKey::$key;
             const OLDEST: i16 = $oldest;
             const NEWEST: i16 = $newest;
             type Response = messages::$response;
+
+            $(fn throttle_ms(response: &Self::Response, version: i16) -> i32 {
+                if version >= $waits { response.throttle_time_ms } else { 0 }
+            })?
         }
     )*};
 }
@@ -46,14 +57,14 @@ requests! {
     ApiVersions: ApiVersionsRequest -> ApiVersionsResponse, 0 to 0;
     SaslHandshake: SaslHandshakeRequest -> SaslHandshakeResponse, 1 to 1;
     SaslAuthenticate: SaslAuthenticateRequest -> SaslAuthenticateResponse, 0 to 1;
-    Metadata: MetadataRequest -> MetadataResponse, 4 to 12;
-    ListOffsets: ListOffsetsRequest -> ListOffsetsResponse, 2 to 3;
-    Fetch: FetchRequest -> FetchResponse, 4 to 13;
+    Metadata: MetadataRequest -> MetadataResponse, 4 to 12, waits from 6;
+    ListOffsets: ListOffsetsRequest -> ListOffsetsResponse, 2 to 3, waits from 3;
+    Fetch: FetchRequest -> FetchResponse, 4 to 13, waits from 8;
     OffsetForLeaderEpoch: OffsetForLeaderEpochRequest -> OffsetForLeaderEpochResponse, 2 to 3;
-    FindCoordinator: FindCoordinatorRequest -> FindCoordinatorResponse, 0 to 2;
-    OffsetCommit: OffsetCommitRequest -> OffsetCommitResponse, 2 to 7;
-    InitProducerId: InitProducerIdRequest -> InitProducerIdResponse, 0 to 1;
-    Produce: ProduceRequest -> ProduceResponse, 3 to 7;
+    FindCoordinator: FindCoordinatorRequest -> FindCoordinatorResponse, 0 to 2, waits from 2;
+    OffsetCommit: OffsetCommitRequest -> OffsetCommitResponse, 2 to 7, waits from 4;
+    InitProducerId: InitProducerIdRequest -> InitProducerIdResponse, 0 to 1, waits from 1;
+    Produce: ProduceRequest -> ProduceResponse, 3 to 7, waits from 6;
 }
 
 trait Stream: Read + Write + Send {}
@@ -66,16 +77,26 @@ pub(super) struct Broker<'a> {
     versions: Vec<ApiVersion>,
     /// The correlation ID and version of the last request.
     sent: (i32, i16),
+    /// The broker reads no request before this time.
+    throttled_until: Instant,
+    interrupt: Interrupt<'a>,
 }
 
 impl<'a> Broker<'a> {
     /// Connects and logs in.
     pub(super) fn connect(endpoint: &Endpoint, address: &Address, interrupt: Interrupt<'a>) -> Result<Self> {
-        let stream = open(endpoint, address, interrupt).map_err(|cause| {
+        let stream = open(endpoint, address, interrupt.clone()).map_err(|cause| {
             Error::new(CONNECTION_FAILURE, format!("could not connect to Kafka broker {endpoint}: {cause}"))
         })?;
         let versions = vec![ApiVersion::default().with_api_key(ApiKey::ApiVersions as i16)];
-        let mut broker = Self { endpoint: endpoint.clone(), stream, versions, sent: (0, 0) };
+        let mut broker = Self {
+            endpoint: endpoint.clone(),
+            stream,
+            versions,
+            sent: (0, 0),
+            throttled_until: Instant::now(),
+            interrupt,
+        };
         let response = broker
             .call(&messages::ApiVersionsRequest::default())
             .map_err(|error| error.with_hint("Check the port, and whether the broker needs sslmode=verify-full."))?;
@@ -101,6 +122,7 @@ impl<'a> Broker<'a> {
             return Err(Error::new("0A000", message));
         };
         let version = offered.max_version.min(newest);
+        sleep_until(self.throttled_until, &self.interrupt)?;
         self.sent = (self.sent.0.wrapping_add(1), version);
         let header = RequestHeader::default()
             .with_request_api_key(R::KEY as i16)
@@ -133,7 +155,11 @@ impl<'a> Broker<'a> {
         if header.correlation_id != correlation {
             return Err(protocol_error("it answers another request"));
         }
-        R::Response::decode(&mut frame, version).map_err(|cause| protocol_error(format_args!("{:?}: {cause}", R::KEY)))
+        let response = R::Response::decode(&mut frame, version)
+            .map_err(|cause| protocol_error(format_args!("{:?}: {cause}", R::KEY)))?;
+        let throttle = Duration::from_millis(R::throttle_ms(&response, version).try_into().unwrap_or(0));
+        self.throttled_until = Instant::now() + throttle.min(THROTTLE_MAX);
+        Ok(response)
     }
 
     fn lost(&self, cause: &io::Error) -> Error {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::time::{Duration, Instant};
 
 use cairn_client::{Error, Result};
 use kafka_protocol::ResponseError;
@@ -17,7 +18,9 @@ use uuid::Uuid;
 
 use super::address::{Address, Endpoint};
 use super::broker::{Broker, Request};
-use super::{ATTEMPTS, CONNECTION_FAILURE, Interrupt, Offsets, PAUSE, check_code, is_transient, protocol_error};
+use super::{
+    ATTEMPTS, CONNECTION_FAILURE, Interrupt, Offsets, PAUSE, check_code, is_transient, protocol_error, sleep_until,
+};
 
 pub(super) const READ_COMMITTED: i8 = 1;
 pub(super) const NO_EPOCH: i32 = -1;
@@ -162,16 +165,20 @@ impl<'a> Cluster<'a> {
         answers.try_for_each(|answer| check_code(answer.error_code, &action))
     }
 
-    /// Repeats `attempt` after transient errors. Its second argument says whether it has failed before.
-    pub(super) fn retry<T>(&mut self, mut attempt: impl FnMut(&mut Self, bool) -> Result<T>) -> Result<T> {
+    /// Repeats `attempt` after transient errors.
+    pub(super) fn retry<T>(&mut self, mut attempt: impl FnMut(&mut Self) -> Result<T>) -> Result<T> {
         let mut failures = 0;
         loop {
-            match attempt(self, failures > 0) {
+            match attempt(self) {
                 Err(error) if is_transient(&error) && failures < ATTEMPTS && !(self.interrupt)() => failures += 1,
                 result => return result,
             }
             std::thread::sleep(PAUSE);
         }
+    }
+
+    pub(super) fn sleep(&self, time: Duration) -> Result<()> {
+        sleep_until(Instant::now() + time, &self.interrupt)
     }
 
     /// Uses the connection to a broker, which is opened if necessary and closed after an error.

@@ -1,13 +1,31 @@
-//! Decompression of record batches. Unlike the library's, it stops at a size limit.
+//! The codecs of record batches. Unlike the library's, decompression stops at a size limit.
 
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
 
-use bytes::Bytes;
+use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::records::Compression;
+use lz4_flex::frame::{BlockSize, FrameEncoder, FrameInfo};
 
 const BATCH_BYTES_MAX: usize = 64 << 20;
 /// Java clients write Snappy as this prefix, two version numbers and blocks with lengths. librdkafka writes one block.
 const SNAPPY_JAVA_MAGIC: &[u8] = b"\x82SNAPPY\0";
+
+pub(super) fn compress(input: &[u8], output: &mut BytesMut, compression: Compression) -> io::Result<()> {
+    let mut output = output.writer();
+    match compression {
+        Compression::None => output.write_all(input),
+        Compression::Gzip => {
+            let mut encoder = flate2::write::GzEncoder::new(output, flate2::Compression::fast());
+            encoder.write_all(input).and_then(|()| encoder.try_finish())
+        }
+        Compression::Lz4 => {
+            let mut encoder = FrameEncoder::with_frame_info(FrameInfo::new().block_size(BlockSize::Max64KB), output);
+            encoder.write_all(input).and_then(|()| Ok(encoder.try_finish()?))
+        }
+        Compression::Zstd => zstd::stream::copy_encode(input, output, zstd::DEFAULT_COMPRESSION_LEVEL),
+        Compression::Snappy => output.write_all(&snap::raw::Encoder::new().compress_vec(input)?),
+    }
+}
 
 pub(super) fn decompress(input: &Bytes, compression: Compression) -> io::Result<Bytes> {
     let output = match compression {

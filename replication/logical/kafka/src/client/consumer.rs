@@ -13,10 +13,11 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 
 use super::address::Endpoint;
-use super::batch::{Batches, Message};
+use super::batch::Batches;
 use super::broker::Request;
 use super::cluster::{Cluster, Edge, READ_COMMITTED, Topic};
 use super::epochs::Epochs;
+use super::record::Message;
 use super::{ATTEMPTS, CONNECTION_FAILURE, PAUSE, check_code, is_transient, protocol_error};
 use crate::options::skip_hint;
 
@@ -82,6 +83,10 @@ impl<'a> Consumer<'a> {
             failures: 0,
             is_idle: false,
         }
+    }
+
+    pub(crate) fn count_partitions(&self) -> usize {
+        self.positions.len()
     }
 
     pub(crate) fn ends(&self) -> &Offsets {

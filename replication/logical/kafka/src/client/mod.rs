@@ -10,35 +10,51 @@ mod compression;
 mod consumer;
 mod epochs;
 mod producer;
+mod queue;
+mod record;
 mod sasl;
 
 use std::fmt::Display;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use cairn_client::{Error, Result};
 use kafka_protocol::ResponseError;
 
 pub(crate) use address::{Address, is_topic_character};
-pub(crate) use batch::Message;
 pub(crate) use cluster::{Cluster, Edge, Topic};
 pub(crate) use consumer::{Consumer, Fetched, Offsets};
 pub(crate) use epochs::Epochs;
-pub(crate) use producer::{Identity, Producer};
+pub(crate) use producer::{Identity, Producer, ProducerSettings, Supervisor};
+pub(crate) use queue::Outgoing;
+pub(crate) use record::Message;
 
 /// Returns whether the caller has lost interest. Every wait for a broker polls it.
 pub(crate) type Interrupt<'a> = Arc<dyn Fn() -> bool + Send + Sync + 'a>;
 
-/// How often a request is tried, and the pause between two attempts. This outlasts a change of partition leader.
+/// How often a request is tried where a new worker would repeat nothing, and the pause between two attempts.
 const ATTEMPTS: u32 = 20;
-const PAUSE: std::time::Duration = std::time::Duration::from_millis(100);
+const PAUSE: Duration = Duration::from_millis(100);
 
 const CONNECTION_FAILURE: &str = "08006";
+const TOO_LARGE: &str = "54000";
 
 /// The SQLSTATE of a write whose producer ID or epoch the broker does not accept.
 pub(crate) const PRODUCER_REFUSED: &str = "58K01";
 
-fn is_transient(error: &Error) -> bool {
+pub(crate) fn is_transient(error: &Error) -> bool {
     error.code() == CONNECTION_FAILURE
+}
+
+/// Fails if the wait is interrupted.
+fn sleep_until(end: Instant, interrupt: &Interrupt<'_>) -> Result<()> {
+    while let Some(left) = end.checked_duration_since(Instant::now()) {
+        if interrupt() {
+            return Err(Error::new("57014", "the wait for a Kafka broker was ended"));
+        }
+        std::thread::sleep(left.min(PAUSE));
+    }
+    Ok(())
 }
 
 fn protocol_error(problem: impl Display) -> Error {
@@ -52,8 +68,11 @@ fn check_code(code: i16, action: impl Display) -> Result<()> {
         ResponseError::TopicAuthorizationFailed
         | ResponseError::GroupAuthorizationFailed
         | ResponseError::ClusterAuthorizationFailed => "42501",
-        ResponseError::MessageTooLarge | ResponseError::RecordListTooLarge => "54000",
-        ResponseError::InvalidProducerEpoch | ResponseError::OutOfOrderSequenceNumber => PRODUCER_REFUSED,
+        ResponseError::MessageTooLarge | ResponseError::RecordListTooLarge => TOO_LARGE,
+        ResponseError::InvalidProducerEpoch
+        | ResponseError::ProducerFenced
+        | ResponseError::UnknownProducerId
+        | ResponseError::OutOfOrderSequenceNumber => PRODUCER_REFUSED,
         _ if error.is_retriable() => CONNECTION_FAILURE,
         _ => "58000",
     };

@@ -46,6 +46,8 @@ struct Source<'a> {
 pub(super) struct Emitter<'a> {
     producer: Producer<'a>,
     tombstones: bool,
+    /// The schema and name of the dead-letter table. Sending its rows would add to it without end.
+    excluded: Option<[String; 2]>,
     source: Source<'a>,
     tables: HashMap<u32, Rc<Table>>,
     /// The built-in base types of domains.
@@ -54,9 +56,23 @@ pub(super) struct Emitter<'a> {
 }
 
 impl<'a> Emitter<'a> {
-    pub(super) fn new(producer: Producer<'a>, prefix: &'a str, database: &'a str, tombstones: bool) -> Self {
+    pub(super) fn new(
+        producer: Producer<'a>,
+        prefix: &'a str,
+        database: &'a str,
+        tombstones: bool,
+        excluded: Option<[String; 2]>,
+    ) -> Self {
         let source = Source { connector: "cairn", name: prefix, db: database, ..Source::default() };
-        Self { producer, tombstones, source, tables: HashMap::new(), base_types: HashMap::new(), unflushed: 0 }
+        Self {
+            producer,
+            tombstones,
+            excluded,
+            source,
+            tables: HashMap::new(),
+            base_types: HashMap::new(),
+            unflushed: 0,
+        }
     }
 
     pub(super) fn prefix(&self) -> &'a str {
@@ -98,6 +114,9 @@ impl<'a> Emitter<'a> {
             Message::Truncate { relations, .. } => {
                 for relation in relations {
                     let table = self.table(relation)?;
+                    if self.is_excluded(&table) {
+                        continue;
+                    }
                     let event = self.event(&table, 't', None, None);
                     // A compacted topic refuses a message without a key.
                     self.producer.broadcast(&table.topic, &Bytes::from_static(b"{}"), &event)?;
@@ -108,9 +127,13 @@ impl<'a> Emitter<'a> {
         Ok(())
     }
 
-    /// Waits for the brokers, and returns the number of events since the last call.
-    pub(super) fn flush(&mut self) -> Result<u64> {
-        self.producer.flush().map(|()| std::mem::take(&mut self.unflushed))
+    /// Waits for the brokers. Returns the number of events since the last call, and of those that were set aside.
+    pub(super) fn flush(&mut self) -> Result<(u64, u64)> {
+        self.producer.flush().map(|set_aside| (std::mem::take(&mut self.unflushed), set_aside))
+    }
+
+    fn is_excluded(&self, table: &Table) -> bool {
+        self.excluded.as_ref().is_some_and(|[schema, name]| *schema == table.schema && *name == table.name)
     }
 
     fn describe(&mut self, relation: Relation, connection: &mut Connection) -> Result<()> {
@@ -130,11 +153,17 @@ impl<'a> Emitter<'a> {
     }
 
     fn put(&mut self, table: &Table, op: char, old: Option<&[Value]>, new: &[Value]) -> Result<()> {
+        if self.is_excluded(table) {
+            return Ok(());
+        }
         let event = self.event(table, op, old, Some(new));
         self.producer.send(&table.topic, table.key(new), Some(event))
     }
 
     fn delete(&mut self, table: &Table, old: &[Value]) -> Result<()> {
+        if self.is_excluded(table) {
+            return Ok(());
+        }
         let (key, event) = (table.key(old), self.event(table, 'd', Some(old), None));
         self.producer.send(&table.topic, key.clone(), Some(event))?;
         if self.tombstones && key.is_some() { self.producer.send(&table.topic, key, None) } else { Ok(()) }

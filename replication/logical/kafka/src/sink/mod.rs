@@ -5,6 +5,7 @@
 mod emitter;
 mod epoch;
 mod snapshot;
+mod supervisor;
 mod table;
 
 use std::sync::Arc;
@@ -16,8 +17,10 @@ use cairn_subscriber::{Definition, Lsn, Progress, SlotReader, Worker, connect_re
 
 use self::emitter::Emitter;
 use self::snapshot::Snapshot;
+use self::supervisor::SinkSupervisor;
 use crate::client::{Address, Cluster, PRODUCER_REFUSED, Producer};
 use crate::options::SinkOptions;
+use crate::source::DeadLetters;
 
 const COPYING: &str = "copying";
 /// How long changes collect before they are sent.
@@ -30,6 +33,9 @@ pub(crate) fn create(
     options: &SinkOptions,
 ) -> Result<()> {
     published_tables(connection, &definition.publications)?;
+    if let Some(name) = &options.dead_letter {
+        DeadLetters::check(connection, name)?;
+    }
     Cluster::connect(address, Arc::new(|| false))?;
     create_slot(connection, options).map(drop)
 }
@@ -59,9 +65,16 @@ pub(crate) fn run(worker: &Worker, address: &Address, options: &SinkOptions) -> 
     };
     let mut cluster = Cluster::connect(address, Arc::new(|| worker.should_stop()))?;
     let identity = epoch::claim(worker, &progress, &mut connection, &mut cluster)?;
-    let producer = Producer::new(cluster, identity);
+    let supervisor = SinkSupervisor::start(worker, options, &mut connection)?;
+    let producer = Producer::new(cluster, identity, options.producer, Box::new(supervisor));
+    let names = "SELECT n.nspname, c.relname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+        WHERE c.oid = $1::text::regclass";
+    let excluded = match &options.dead_letter {
+        Some(name) => sql::rows(&mut connection, names, &[name])?.pop(),
+        None => None,
+    };
     let database = worker.local_config().database.as_deref().unwrap_or_default();
-    let emitter = Emitter::new(producer, &address.topic, database, options.tombstones);
+    let emitter = Emitter::new(producer, &address.topic, database, options.tombstones, excluded);
     let mut sink = Sink { worker, slot: &options.slot, connection, progress, emitter };
     match sink.send(start, options.copy_data) {
         Err(error) if error.code() == PRODUCER_REFUSED => {
@@ -121,7 +134,10 @@ impl Sink<'_> {
     /// Sends the transactions that commit from `start` on, and before `end`.
     fn follow(&mut self, start: Lsn, end: Option<Lsn>) -> Result<()> {
         let publications = &self.worker.definition().publications;
-        let mut reader = SlotReader::start(self.worker.local_config(), self.slot, start, publications, false)?;
+        // The worker sends no status update while it waits for the brokers.
+        let mut config = self.worker.local_config().clone();
+        config.parameters.push(("wal_sender_timeout".to_owned(), "0".to_owned()));
+        let mut reader = SlotReader::start(&config, self.slot, start, publications, false)?;
         let is_end = |lsn: Lsn| end.is_some_and(|end| lsn >= end);
         let (mut queued, mut confirmed, mut flushed, mut in_transaction) = (start, None, Instant::now(), false);
         while !is_end(queued) {
@@ -155,8 +171,8 @@ impl Sink<'_> {
 
     /// Waits until the brokers have all events. Returns whether there were new ones.
     fn flush(&mut self) -> Result<bool> {
-        let events = self.emitter.flush()?;
-        self.worker.report(|status| status.applied += events);
+        let (events, set_aside) = self.emitter.flush()?;
+        self.worker.report(|status| status.applied += events.saturating_sub(set_aside));
         Ok(events > 0)
     }
 

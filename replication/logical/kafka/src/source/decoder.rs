@@ -5,12 +5,14 @@ use std::collections::HashMap;
 use cairn_client::{Error, Result};
 use serde_json::{Map, Value as Json};
 
+use super::avro_schema::SchemaParser;
+use super::debezium::{self, Change, Fields};
 use super::registry::Registry;
 use super::row::{Action, Cell, Row};
 use super::table::{Kind, Table};
-use super::{DECODED_BYTES_MAX, avro, bytea_text, json_fields, malformed, too_large};
+use super::{DECODED_BYTES_MAX, avro, bytea_text, connect, json_fields, malformed, time, too_large};
 use crate::client::{Address, Message};
-use crate::options::{Format, Part, SourceOptions};
+use crate::options::{Envelope, Format, Part, SourceOptions};
 
 /// A parsed document can take 40 times the memory of its text.
 const JSON_BYTES_MAX: usize = 8 << 20;
@@ -27,6 +29,8 @@ pub(super) struct Decoder<'a> {
     blank: Vec<Cell<'static>>,
     /// The columns that [`Self::scan_fields`] has filled from its last message.
     is_filled: Vec<bool>,
+    /// The number of partitions that the topic has now.
+    pub(super) partitions: usize,
 }
 
 impl<'a> Decoder<'a> {
@@ -55,86 +59,229 @@ impl<'a> Decoder<'a> {
             parts,
             blank: blank.collect(),
             is_filled: vec![false; table.columns.len()],
+            partitions: 0,
         })
     }
 
     pub(super) fn decode(&mut self, partition: i32, message: &Message) -> Result<Vec<Row>> {
         let documents = match (&message.value, self.options.format) {
-            (None, _) if self.options.upserts => return Ok(vec![self.deletion(partition, message)?]),
-            (_, Format::Raw) => vec![Json::Null],
-            (None, _) => return Err(malformed("it has no value, which only mode = upsert accepts")),
+            (None, format) if self.options.upserts || format != Format::Raw => {
+                return self.tombstone(partition, message);
+            }
+            (None, _) | (_, Format::Raw) => vec![Json::Null],
             (Some(value), Format::Json) => match self.scan_fields(value) {
                 Some(mut cells) => {
                     self.fill_parts(&mut cells, partition, message, &Json::Null)?;
-                    let row = self.complete_row(cells, message, self.is_filled.contains(&true))?;
+                    self.complete_key(&mut cells, message)?;
+                    let row = Row::new(self.action(), &cells);
                     return if row.bytes() > DECODED_BYTES_MAX { Err(too_large()) } else { Ok(vec![row]) };
                 }
                 None => vec![parse_json(value)?],
             },
-            (Some(value), Format::Avro) => avro::decode(value, self.registry.as_mut())?,
+            (Some(value), Format::Avro) => self.decode_avro(value)?,
         };
         let (mut rows, mut bytes) = (Vec::with_capacity(documents.len()), 0);
         for document in documents {
-            let row = self.row(partition, message, document)?;
-            bytes += row.bytes();
+            let more = self.rows(partition, message, document)?;
+            bytes += more.iter().map(Row::bytes).sum::<usize>();
             if bytes > DECODED_BYTES_MAX {
                 return Err(too_large());
             }
-            rows.push(row);
+            rows.extend(more);
         }
         Ok(rows)
     }
 
-    fn row(&mut self, partition: i32, message: &Message, document: Json) -> Result<Row> {
+    fn decode_avro(&mut self, bytes: &[u8]) -> Result<Vec<Json>> {
+        let parser = SchemaParser { knows_debezium_types: self.options.envelope == Envelope::Debezium };
+        avro::decode(bytes, self.registry.as_mut(), parser)
+    }
+
+    fn action(&self) -> Action {
+        if self.options.upserts { Action::Upsert } else { Action::Insert }
+    }
+
+    fn stores_value(&self) -> bool {
+        self.parts.iter().any(|(_, part)| *part == Part::Value)
+    }
+
+    /// Returns the content of a key or a value, and Kafka Connect's schema for it or `null`.
+    fn open(&self, document: Json) -> (Json, Json) {
+        let is_stored =
+            || self.stores_value() || ["schema", "payload"].iter().any(|name| self.fields.contains_key(name));
+        match self.options.envelope == Envelope::Auto && is_stored() {
+            true => (document, Json::Null),
+            false => connect::open(document),
+        }
+    }
+
+    fn rows(&mut self, partition: i32, message: &Message, document: Json) -> Result<Vec<Row>> {
         let mut cells = self.blank.clone();
         self.fill_parts(&mut cells, partition, message, &document)?;
-        let stores_field = match document {
-            Json::Object(object) => self.fill_fields(&mut cells, object),
-            _ => false,
-        };
-        self.complete_row(cells, message, stores_field)
+        let was_wrapped = connect::is_envelope(&document);
+        match (self.options.envelope, self.open(document)) {
+            (Envelope::Connect, _) if !was_wrapped => Err(malformed("it lacks the fields \"schema\" and \"payload\"")),
+            (_, (Json::Null, _)) if was_wrapped => self.tombstone(partition, message),
+            (Envelope::Debezium, (event, schema)) => self.change(cells, message, event, &schema),
+            (_, (document, schema)) => {
+                let advice =
+                    if debezium::is_event(&document) { "; a change event needs envelope = debezium" } else { "" };
+                let fields = if let Json::Object(fields) = document { fields } else { Fields::new() };
+                self.fill_row(&mut cells, message, fields, &schema, advice)?;
+                Ok(vec![Row::new(self.action(), &cells)])
+            }
+        }
     }
 
-    fn complete_row(&mut self, mut cells: Vec<Cell<'_>>, message: &Message, stores_field: bool) -> Result<Row> {
-        let stores_whole = self.parts.iter().any(|(_, part)| *part == Part::Value);
-        if !stores_whole && !stores_field {
-            return Err(malformed(format_args!("it has no field with the name of a column of {}", self.table.name)));
+    /// `cells` has the defaults and the parts of the message.
+    fn change(&mut self, mut cells: Vec<Cell<'_>>, message: &Message, event: Json, schema: &Json) -> Result<Vec<Row>> {
+        let (old_schema, new_schema) = (connect::field(schema, "before"), connect::field(schema, "after"));
+        let is_from_cairn = debezium::is_from_cairn(&event);
+        match Change::parse(event)? {
+            Change::Create(after) => {
+                self.change_to(&mut cells, message, after, new_schema, is_from_cairn).map(|row| vec![row])
+            }
+            _ if !self.options.upserts => Err(debezium::needs_upserts()),
+            Change::Update { before, after } => {
+                let mut old = cells.clone();
+                self.fill_key(&mut old, before, old_schema)?;
+                let row = self.change_to(&mut cells, message, after, new_schema, is_from_cairn)?;
+                // The source's key can differ from the table's, so an update can change the latter.
+                let keys = || self.key_positions().map(|at| (old[at].given().flatten(), cells[at].given().flatten()));
+                let has_moved = keys().all(|(old, _)| old.is_some()) && keys().any(|(old, new)| old != new);
+                Ok(if has_moved { vec![self.deletion(old), row] } else { vec![row] })
+            }
+            Change::Delete(before) => {
+                self.fill_key(&mut cells, before, old_schema)?;
+                self.complete_key(&mut cells, message)?;
+                Ok(vec![self.deletion(cells)])
+            }
+            Change::Truncate => self.truncation(&cells, is_from_cairn),
         }
-        if self.options.upserts {
-            self.complete_key(&mut cells, message)?;
-        }
-        Ok(Row::new(if self.options.upserts { Action::Upsert } else { Action::Insert }, &cells))
     }
 
-    fn deletion(&mut self, partition: i32, message: &Message) -> Result<Row> {
+    fn change_to(
+        &mut self,
+        cells: &mut [Cell<'_>],
+        message: &Message,
+        mut row: Fields,
+        schema: &Json,
+        is_complete: bool,
+    ) -> Result<Row> {
+        let mut unchanged = Vec::new();
+        row.retain(|name, value| {
+            let position = (!is_complete && debezium::is_unavailable(value)).then(|| self.position_of(name));
+            unchanged.extend(position.flatten());
+            position.is_none()
+        });
+        self.fill_row(cells, message, row, schema, "")?;
+        unchanged.iter().for_each(|position| cells[*position] = Cell::Omitted);
+        if unchanged.is_empty() {
+            return Ok(Row::new(self.action(), cells));
+        } else if !self.options.upserts {
+            return Err(debezium::needs_upserts());
+        }
+        self.complete_key(cells, message)?;
+        Ok(Row::new(Action::Update, cells))
+    }
+
+    /// Partitions are read independently, so a truncation may delete only the rows that came through its own.
+    fn truncation(&self, cells: &[Cell<'_>], is_in_every_partition: bool) -> Result<Vec<Row>> {
+        let mut condition = vec![Cell::Omitted; cells.len()];
+        match self.parts.iter().find(|(_, part)| *part == Part::Partition) {
+            _ if self.partitions == 1 => {}
+            Some((position, _)) if is_in_every_partition => condition[*position] = cells[*position].clone(),
+            _ => {
+                let remedy = if is_in_every_partition { "a partition_column or " } else { "" };
+                return Err(Error::new("22000", format!("a TRUNCATE event needs {remedy}a topic with one partition")));
+            }
+        }
+        Ok(vec![Row::new(Action::Delete, &condition)])
+    }
+
+    fn tombstone(&mut self, partition: i32, message: &Message) -> Result<Vec<Row>> {
+        if !self.options.upserts {
+            return Err(malformed("it has no value, which only mode = upsert accepts"));
+        }
         let mut cells = vec![Cell::Omitted; self.blank.len()];
         self.fill_parts(&mut cells, partition, message, &Json::Null)?;
         self.complete_key(&mut cells, message)?;
+        Ok(vec![self.deletion(cells)])
+    }
+
+    fn deletion(&self, mut cells: Vec<Cell<'_>>) -> Row {
         for (cell, _) in cells.iter_mut().zip(&self.table.columns).filter(|(_, column)| !column.is_key) {
             *cell = Cell::Omitted;
         }
-        Ok(Row::new(Action::Delete, &cells))
+        Row::new(Action::Delete, &cells)
+    }
+
+    fn key_positions(&self) -> impl Iterator<Item = usize> {
+        (0..self.table.columns.len()).filter(|position| self.table.columns[*position].is_key)
+    }
+
+    fn position_of(&self, field: &str) -> Option<usize> {
+        self.fields.get(field).or_else(|| self.fields.get(field.to_ascii_lowercase().as_str())).copied()
+    }
+
+    /// Fills the fields and the key. `advice` ends the error if the message fills no column.
+    fn fill_row(
+        &mut self,
+        cells: &mut [Cell<'_>],
+        message: &Message,
+        fields: Fields,
+        schema: &Json,
+        advice: &str,
+    ) -> Result<()> {
+        if !self.fill_fields(cells, fields, schema)? && !self.stores_value() {
+            let table = &self.table.name;
+            return Err(malformed(format_args!("it has no field with the name of a column of {table}{advice}")));
+        }
+        self.complete_key(cells, message)
+    }
+
+    /// The other fields of an old row are not converted, so they cannot reject its deletion.
+    fn fill_key(&self, cells: &mut [Cell<'_>], mut fields: Fields, schema: &Json) -> Result<()> {
+        fields.retain(|name, _| self.position_of(name).is_some_and(|position| self.table.columns[position].is_key));
+        self.fill_fields(cells, fields, schema).map(drop)
     }
 
     /// Fills the columns that have a field's name, or else that name in lower case. Returns whether there was one.
-    fn fill_fields(&self, cells: &mut [Cell<'_>], object: Map<String, Json>) -> bool {
+    fn fill_fields(&self, cells: &mut [Cell<'_>], fields: Fields, schema: &Json) -> Result<bool> {
         let mut is_filled = vec![false; cells.len()];
-        for (name, value) in object {
+        for (name, value) in fields {
             let folded = || {
                 self.fields.get(name.to_ascii_lowercase().as_str()).copied().filter(|position| !is_filled[*position])
             };
             if let Some(position) = self.fields.get(name.as_str()).copied().or_else(folded) {
-                cells[position] = Cell::owned(self.table.columns[position].kind.text_of_json(value));
+                cells[position] = self.cell(position, value, connect::field(schema, &name))?;
                 is_filled[position] = true;
             }
         }
-        is_filled.contains(&true)
+        Ok(is_filled.contains(&true))
+    }
+
+    fn cell(&self, position: usize, value: Json, schema: &Json) -> Result<Cell<'static>> {
+        let (kind, unit) = (self.table.columns[position].kind, self.options.time_unit);
+        let is_debezium = self.options.envelope == Envelope::Debezium;
+        let value = match (connect::convert(value, schema)?, unit) {
+            (Json::Number(count), Some(unit)) if kind == Kind::Timestamp => time::timestamp(&count, unit, time::ZONED)?,
+            (Json::Number(count), None) if kind == Kind::Timestamp => time::timestamp_in_any_unit(&count)?,
+            (value, _) if is_debezium => debezium::convert(value, kind, unit)?,
+            (value, _) => value,
+        };
+        let kind = match kind {
+            Kind::Json if is_debezium || connect::is_json_text(schema) => Kind::Other,
+            Kind::JsonArray if is_debezium || connect::is_json_text(schema) => Kind::Array,
+            kind => kind,
+        };
+        Ok(Cell::owned(kind.text_of_json(value)))
     }
 
     /// Does the work of [`Self::fill_fields`] directly on a message's text. Returns `None` if the message needs the
-    /// full parser, as it does when two fields name one column.
+    /// full parser, as it does when two fields name one column, or none does.
     fn scan_fields<'m>(&mut self, value: &'m [u8]) -> Option<Vec<Cell<'m>>> {
-        if value.len() > JSON_BYTES_MAX {
+        if value.len() > JSON_BYTES_MAX || self.options.envelope != Envelope::Auto {
             return None;
         }
         let Self { table, fields, parts, is_filled, .. } = self;
@@ -146,21 +293,26 @@ impl<'a> Decoder<'a> {
                 && parts.iter().all(|(position, _)| *position != next);
             let look_up = || fields.get(name).or_else(|| fields.get(name.to_ascii_lowercase().as_str())).copied();
             let Some(position) = is_next.then_some(next).or_else(look_up) else { return Some(()) };
-            cells[position] = Cell::Given(field.into_text(table.columns[position].kind));
+            let kind = table.columns[position].kind;
+            if kind == Kind::Timestamp && field.is_number() {
+                return None;
+            }
+            cells[position] = Cell::Given(field.into_text(kind));
             next = position + 1;
             (!std::mem::replace(&mut is_filled[position], true)).then_some(())
         })?;
-        Some(cells)
+        (self.is_filled.contains(&true) || self.stores_value()).then_some(cells)
     }
 
     fn fill_parts(&mut self, cells: &mut [Cell<'_>], partition: i32, message: &Message, document: &Json) -> Result<()> {
         let format = self.options.format;
-        for (position, part) in &self.parts {
-            let kind = self.table.columns[*position].kind;
+        for index in 0..self.parts.len() {
+            let (position, part) = self.parts[index];
+            let kind = self.table.columns[position].kind;
             let is_avro = |bytes: &[u8]| format == Format::Avro && kind != Kind::Bytes && avro::is_framed(bytes);
-            cells[*position] = Cell::owned(match (part, message.key.as_deref(), message.value.as_deref()) {
+            cells[position] = Cell::owned(match (part, message.key.as_deref(), message.value.as_deref()) {
                 (Part::Key, Some(key), _) if is_avro(key) => {
-                    avro::decode(key, self.registry.as_mut())?.pop().and_then(|key| kind.text_of_json(key))
+                    self.decode_avro(key)?.pop().and_then(|key| kind.text_of_json(key))
                 }
                 (Part::Value, _, Some(value)) if is_avro(value) => kind.text_of_json(document.clone()),
                 (Part::Key, bytes, _) | (Part::Value, _, bytes) => {
@@ -177,6 +329,9 @@ impl<'a> Decoder<'a> {
 
     /// Takes the missing columns of the primary key from the message's key: an object with those fields, or one value.
     fn complete_key(&mut self, cells: &mut [Cell<'_>], message: &Message) -> Result<()> {
+        if !self.options.upserts {
+            return Ok(());
+        }
         let columns = &self.table.columns;
         let is_missing = |position: &usize| columns[*position].is_key && cells[*position].given().flatten().is_none();
         let missing: Vec<usize> = (0..columns.len()).filter(is_missing).collect();
@@ -184,13 +339,13 @@ impl<'a> Decoder<'a> {
         let mut from_key = vec![Cell::Omitted; cells.len()];
         if let Some(key) = &message.key {
             let document = match self.options.format {
-                Format::Avro if avro::is_framed(key) => avro::decode(key, self.registry.as_mut())?.pop(),
+                Format::Avro if avro::is_framed(key) => self.decode_avro(key)?.pop(),
                 Format::Raw => None,
                 _ => parse_json(key).ok().filter(|key| key.is_object() || key.is_string()),
             };
-            match document {
-                Some(Json::Object(object)) => _ = self.fill_fields(&mut from_key, object),
-                Some(value) => from_key[first] = Cell::owned(columns[first].kind.text_of_json(value)),
+            match document.map(|document| self.open(document)) {
+                Some((Json::Object(fields), schema)) => self.fill_key(&mut from_key, fields, &schema)?,
+                Some((value, schema)) => from_key[first] = self.cell(first, value, &schema)?,
                 None => from_key[first] = Cell::owned(Some(columns[first].kind.text_of_bytes(key)?)),
             }
         }
@@ -211,15 +366,23 @@ fn parse_json(bytes: &[u8]) -> Result<Json> {
     serde_json::from_slice(bytes).map_err(|cause| malformed(format_args!("it is not JSON: {cause}")))
 }
 
-/// Returns the headers as a JSON object. What `text` cannot hold is written like `bytea`.
+/// Returns the headers as a JSON object, with an array for a repeated name. What `text` cannot hold is written like
+/// `bytea`.
 pub(super) fn headers_text(message: &Message) -> String {
     let text = |bytes: &[u8]| match std::str::from_utf8(bytes) {
         Ok(text) if !text.contains('\0') => text.to_owned(),
         _ => bytea_text(bytes),
     };
-    let headers =
-        message.headers.iter().map(|(name, value)| (text(name.as_bytes()), Json::from(value.as_deref().map(text))));
-    Json::Object(headers.collect()).to_string()
+    let mut headers = Map::new();
+    for (name, value) in &message.headers {
+        let (name, value) = (text(name), Json::from(value.as_deref().map(text)));
+        match headers.get_mut(&name) {
+            Some(Json::Array(values)) => values.push(value),
+            Some(first) => *first = Json::Array(vec![first.take(), value]),
+            None => _ = headers.insert(name, value),
+        }
+    }
+    Json::Object(headers).to_string()
 }
 
 fn timestamp_text(message: &Message) -> Option<String> {

@@ -19,6 +19,11 @@ pub(super) enum Field<'a> {
 }
 
 impl<'a> Field<'a> {
+    #[inline]
+    pub(super) fn is_number(&self) -> bool {
+        matches!(self, Self::Number(_) | Self::Parsed(Json::Number(_)))
+    }
+
     /// Returns what [`Kind::text_of_json`] returns for the parsed value.
     #[inline]
     pub(super) fn into_text(self, kind: Kind) -> Option<Cow<'a, str>> {

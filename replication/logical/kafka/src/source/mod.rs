@@ -1,6 +1,10 @@
 //! Subscriptions that fill a table from a topic.
 
 mod avro;
+mod avro_schema;
+mod connect;
+mod dead_letters;
+mod debezium;
 mod decoder;
 mod json_fields;
 mod position;
@@ -9,6 +13,7 @@ mod registry;
 mod row;
 mod statements;
 mod table;
+mod time;
 mod writer;
 
 use std::fmt::Display;
@@ -20,10 +25,10 @@ use std::time::{Duration, Instant, SystemTime};
 use cairn_client::{Connection, Error, Result};
 use cairn_subscriber::{Progress, Worker, describe_error};
 
+pub(crate) use self::dead_letters::{DeadLetter, DeadLetters};
 use self::decoder::Decoder;
 use self::position::Position;
 use self::reader::{Batch, Reader};
-use self::statements::DeadLetters;
 use self::table::Table;
 use self::writer::Writer;
 use crate::client::{Address, Cluster, Consumer};
@@ -31,6 +36,8 @@ use crate::options::SourceOptions;
 
 /// The memory that the documents of one message may take, and also its rows.
 const DECODED_BYTES_MAX: usize = 64 << 20;
+/// The SQLSTATE of a message whose Avro schema cannot be parsed. It is not a data error.
+const UNUSABLE_SCHEMA: &str = "55K01";
 /// Lets a steady trickle of messages collect into batches.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(10);
 /// How often the offsets are copied to `consumer_group`.

@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 use cairn_client::{Error, Result};
 
 use super::decoder::Decoder;
-use super::is_data_error;
 use super::row::Row;
+use super::{UNUSABLE_SCHEMA, is_data_error};
 use crate::client::{Consumer, Fetched, Message, Offsets};
+use crate::options::skip_hint;
 
 /// A batch is complete when it takes this much memory, or when the brokers have no more messages.
 const BATCH_BYTES: usize = 8 << 20;
@@ -74,9 +75,14 @@ impl<'a> Reader<'a> {
 
     fn read(&mut self) -> Result<()> {
         self.consumer.fetch()?;
+        self.decoder.partitions = self.consumer.count_partitions();
         while let Some(Fetched { partition, messages, end, epoch }) = self.consumer.next_batch()? {
             for message in messages {
                 let rows = match self.decoder.decode(partition, &message) {
+                    Err(error) if error.code() == UNUSABLE_SCHEMA => {
+                        let skip = skip_hint(partition, message.offset + 1);
+                        return Err(error.with_hint(format!("Correct the schema. {skip}")));
+                    }
                     Err(error) if !is_data_error(&error) => return Err(error),
                     rows => rows,
                 };
@@ -108,6 +114,8 @@ impl<'a> Reader<'a> {
 }
 
 fn message_bytes(message: &Message) -> usize {
-    let values = message.headers.values().chain([&message.key, &message.value]).flatten().map(|bytes| bytes.len());
-    size_of::<Entry>() + message.headers.keys().map(|name| name.len()).chain(values).sum::<usize>()
+    let values = message.headers.iter().map(|(_, value)| value).chain([&message.key, &message.value]);
+    let names = message.headers.iter().map(|(name, _)| name);
+    let bytes = values.flatten().chain(names).map(|bytes| bytes.len()).sum::<usize>();
+    size_of::<Entry>() + size_of_val(&message.headers[..]) + bytes
 }

@@ -1,12 +1,12 @@
 //! A client of the Confluent schema registry, which maps the ID in a message to its Avro schema.
 //!
-//! An unknown ID is a data error, which rejects the message. Any other failure of the registry stops the worker.
+//! An unknown ID is a data error, which rejects the message. Any other failure of the registry stops the worker, as
+//! does a schema that cannot be parsed.
 
 use std::collections::{HashMap, HashSet};
 use std::path::Path;
 use std::time::Duration;
 
-use apache_avro::Schema;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use cairn_client::{Error, Result};
@@ -15,6 +15,7 @@ use serde::Deserialize;
 use ureq::Agent;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
+use super::avro_schema::{SchemaParser, Schemas, unusable};
 use super::malformed;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -37,9 +38,6 @@ struct Reference {
     subject: String,
     version: i32,
 }
-
-/// A schema, and those that it refers to, each after its own references.
-type Schemas = (Schema, Vec<Schema>);
 
 pub(super) struct Registry {
     agent: Agent,
@@ -69,12 +67,11 @@ impl Registry {
         }
     }
 
-    pub(super) fn schemas(&mut self, id: u32) -> Result<&Schemas> {
+    pub(super) fn schemas(&mut self, id: u32, parser: SchemaParser) -> Result<&Schemas> {
         if !self.cache.contains_key(&id) {
             let mut referenced = Vec::new();
             let text = self.load(&format!("schemas/ids/{id}"), &mut HashSet::new(), &mut referenced)?;
-            let parsed = Schema::parse_str_with_list(&text, &referenced)
-                .map_err(|cause| malformed(format_args!("schema {id} is not a valid Avro schema: {cause}")))?;
+            let parsed = parser.parse(&format!("Avro schema {id}"), &text, &referenced)?;
             if self.cache.len() >= CACHED_SCHEMAS {
                 self.cache.clear();
             }
@@ -95,7 +92,7 @@ impl Registry {
             if !seen.insert(reference.clone()) {
                 continue;
             } else if seen.len() > REFERENCES_MAX {
-                return Err(malformed(format_args!("its schema refers to more than {REFERENCES_MAX} others")));
+                return Err(unusable("an Avro schema", format_args!("it refers to more than {REFERENCES_MAX} others")));
             }
             let subject = utf8_percent_encode(&reference.subject, NON_ALPHANUMERIC);
             let text = self.load(&format!("subjects/{subject}/versions/{}", reference.version), seen, referenced)?;

@@ -30,7 +30,9 @@ impl Cell<'_> {
 pub(super) enum Action {
     Insert,
     Upsert,
-    /// Only the primary key is given.
+    /// The row must exist, because a value is unknown.
+    Update,
+    /// Deletes the rows that have the given values, which are a primary key, a Kafka partition or none.
     Delete,
 }
 

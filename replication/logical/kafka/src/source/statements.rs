@@ -1,19 +1,11 @@
-//! The statements that store rows and rejected messages. Values are always data or parameters, never SQL.
+//! The statements that store rows. Values are always data or parameters, never SQL.
 
 use bytes::BytesMut;
 use cairn_client::types::{Format, IsNull, to_sql_checked};
 use cairn_client::{Connection, Error, Result, ToSql, Type, quote_identifier};
 
-use super::bytea_text;
-use super::decoder::headers_text;
-use super::row::{Action, Row, append_copy_line};
+use super::row::{Action, Row};
 use super::table::{Column, Table};
-use crate::client::Message;
-
-/// An error can quote a whole value, which the dead-letter table has anyway.
-const ERROR_CHARACTERS_MAX: usize = 2000;
-const DEAD_LETTER_COLUMNS: &str =
-    "subscription, topic, kafka_partition, kafka_offset, key, value, headers, sqlstate, error";
 
 /// Writes rows in order. Neighbours with the same columns share a statement.
 pub(super) fn write_rows(connection: &mut Connection, table: &Table, rows: &[&Row]) -> Result<()> {
@@ -26,6 +18,8 @@ pub(super) fn write_rows(connection: &mut Connection, table: &Table, rows: &[&Ro
                 connection.copy_in(&format!("COPY {} ({}) FROM STDIN", table.name, names(&columns)), &data[..])?
             }
             Action::Upsert => execute_for_each(connection, &upsert_sql(table, &columns), run)?,
+            Action::Update => update(connection, table, &columns, run)?,
+            Action::Delete if columns.is_empty() => connection.execute(&format!("DELETE FROM {}", table.name))?,
             Action::Delete => execute_for_each(connection, &delete_sql(table, &columns), run)?,
         };
     }
@@ -49,6 +43,27 @@ fn names(columns: &[&Column]) -> String {
 
 fn delete_sql(table: &Table, key: &[&Column]) -> String {
     format!("DELETE FROM {} WHERE {}", table.name, list(key, " AND ", |name, number| format!("{name} = ${number}")))
+}
+
+fn update(connection: &mut Connection, table: &Table, columns: &[&Column], rows: &[&Row]) -> Result<u64> {
+    let pairs = |is_key: bool, separator: &str| {
+        let chosen = columns.iter().zip(1..).filter(|(column, _)| column.is_key == is_key);
+        let pairs = chosen.map(|(column, number)| format!("{} = ${number}", quote_identifier(&column.name)));
+        pairs.collect::<Vec<_>>().join(separator)
+    };
+    let (name, key) = (&table.name, pairs(true, " AND "));
+    let sql = match pairs(false, ", ") {
+        values if values.is_empty() => format!("SELECT FROM {name} WHERE {key}"),
+        values => format!("UPDATE {name} SET {values} WHERE {key}"),
+    };
+    let count = execute_for_each(connection, &sql, rows)?;
+    if count < rows.len() as u64 {
+        return Err(Error::new(
+            "P0002",
+            "the change lacks an unchanged value, and the table lacks the row that has it",
+        ));
+    }
+    Ok(count)
 }
 
 fn upsert_sql(table: &Table, columns: &[&Column]) -> String {
@@ -82,64 +97,4 @@ impl ToSql for Text<'_> {
     }
 
     to_sql_checked!();
-}
-
-/// The table that receives the rejected messages of a subscription.
-pub(super) struct DeadLetters<'a> {
-    table: &'a str,
-    subscription: &'a str,
-}
-
-impl<'a> DeadLetters<'a> {
-    /// Returns whether the table exists. Fails if it cannot take messages.
-    pub(super) fn check(connection: &mut Connection, table: &str) -> Result<bool> {
-        let columns = match Table::describe(connection, table) {
-            Err(error) if error.code() == "42P01" => return Ok(false),
-            described => described?.columns,
-        };
-        match DEAD_LETTER_COLUMNS.split(", ").find(|name| columns.iter().all(|column| column.name != *name)) {
-            Some(name) => Err(Error::new("42703", format!("dead-letter table {table} has no column \"{name}\""))
-                .with_hint("Name a table that does not exist, so that the subscription creates it.")),
-            None => Ok(true),
-        }
-    }
-
-    /// Creates the table if it is missing.
-    pub(super) fn open(connection: &mut Connection, table: &'a str, subscription: &'a str) -> Result<Self> {
-        if Self::check(connection, table)? {
-            return Ok(Self { table, subscription });
-        }
-        connection.execute(&format!(
-            "CREATE TABLE IF NOT EXISTS {table} (rejected_at timestamptz DEFAULT now(), subscription text, topic text, \
-             kafka_partition int, kafka_offset bigint, key bytea, value bytea, headers jsonb, sqlstate text, \
-             error text)"
-        ))?;
-        Ok(Self { table, subscription })
-    }
-
-    /// Stores messages, each with its partition and the reason.
-    pub(super) fn write(
-        &self,
-        connection: &mut Connection,
-        topic: &str,
-        rejected: &[(i32, &Message, &Error)],
-    ) -> Result<()> {
-        let mut data = Vec::new();
-        for (partition, message, error) in rejected {
-            let reason = error.message().chars().filter(|character| *character != '\0').take(ERROR_CHARACTERS_MAX);
-            let values: [Option<String>; 9] = [
-                Some(self.subscription.to_owned()),
-                Some(topic.to_owned()),
-                Some(partition.to_string()),
-                Some(message.offset.to_string()),
-                message.key.as_deref().map(bytea_text),
-                message.value.as_deref().map(bytea_text),
-                Some(headers_text(message)),
-                Some(error.code().to_owned()),
-                Some(reason.collect()),
-            ];
-            append_copy_line(&mut data, values.iter().map(Option::as_deref));
-        }
-        connection.copy_in(&format!("COPY {} ({DEAD_LETTER_COLUMNS}) FROM STDIN", self.table), &data[..]).map(drop)
-    }
 }

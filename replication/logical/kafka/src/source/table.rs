@@ -12,6 +12,11 @@ pub(super) enum Kind {
     JsonArray,
     Array,
     Bytes,
+    Numeric,
+    Date,
+    Time,
+    Timestamp,
+    Interval,
     Other,
 }
 
@@ -75,6 +80,11 @@ impl Table {
                 Some("json" | "jsonb") => Kind::Json,
                 Some("json[]" | "jsonb[]") => Kind::JsonArray,
                 Some("bytea") => Kind::Bytes,
+                Some("numeric") => Kind::Numeric,
+                Some("date") => Kind::Date,
+                Some("time without time zone") => Kind::Time,
+                Some("timestamp without time zone" | "timestamp with time zone") => Kind::Timestamp,
+                Some("interval") => Kind::Interval,
                 _ if flag(6) => Kind::Array,
                 _ => Kind::Other,
             };

@@ -6,11 +6,13 @@
 use cairn_client::{Connection, Error, Result};
 use cairn_subscriber::{Progress, Worker};
 
+use super::dead_letters::{DeadLetter, DeadLetters};
+use super::decoder::headers_text;
 use super::is_data_error;
 use super::position::Position;
 use super::reader::Entry;
 use super::row::Row;
-use super::statements::{DeadLetters, write_rows};
+use super::statements::write_rows;
 use super::table::Table;
 use crate::client::Message;
 use crate::options::{SourceOptions, skip_hint};
@@ -106,7 +108,15 @@ impl<'a> Writer<'a> {
             ));
         }
         if let Some(dead_letters) = self.dead_letters.as_ref().filter(|_| !rejected.is_empty()) {
-            dead_letters.write(&mut self.connection, &position.topic, rejected)?;
+            let letters = rejected.iter().map(|&(partition, message, error)| DeadLetter {
+                partition,
+                offset: Some(message.offset),
+                key: message.key.as_deref(),
+                value: message.value.as_deref(),
+                headers: headers_text(message),
+                error,
+            });
+            dead_letters.write(&mut self.connection, &position.topic, letters)?;
         }
         self.progress.commit(&mut self.connection, &position.text())
     }
