@@ -82,7 +82,7 @@ impl<'a> Reader<'a> {
         let uses_token_index = table.has_token_index && (has_token_range || !select.ignores_order());
         if select.restrictions.prefix_len > 0 {
             self.read_named_partitions().await?;
-        } else if uses_token_index && table.key_len == table.partition_len {
+        } else if uses_token_index && table.statics.is_none() {
             Box::pin(self.read_rows_by_token()).await?;
         } else if uses_token_index {
             Box::pin(self.read_in_order(Order::Token)).await?;
@@ -144,25 +144,37 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Scans a table in which each partition is one row, so that listing a partition also reads it.
+    /// Scans a table without static cells. It reads many small partitions with one statement.
     async fn read_rows_by_token(&mut self) -> Result<()> {
-        let (store, tokens) = (&self.table.rows, pushdown::token_range(&self.page));
+        let (store, length, tokens) = (&self.table.rows, self.table.partition_len, pushdown::token_range(&self.page));
+        let has_clustering = self.table.key_len > length;
+        if has_clustering && self.read_partitions(self.first_partition().as_slice()).await? == Flow::Stop {
+            return Ok(());
+        }
         let mut after = self.first_partition().unwrap_or((*tokens.start(), Vec::new()));
         let mut limit = self.page.rows_wanted().min(FIRST_BATCH_ROWS);
         while self.may_run_statement() {
             let (conditions, rest) = (self.pushed_filters.clone(), after.0..=*tokens.end());
-            let rows = store.scan_tokens(self.session, &store.fields, conditions, rest, &after.1, limit).await?;
-            for datums in rows.iter() {
-                (after, _) = self.partition_of(store, datums)?;
-                self.page.token = after.0;
-                if self.push_row(datums).await? == Flow::Stop {
+            let batch = store.scan_tokens(self.session, &store.fields, conditions, rest, &after.1, limit).await?;
+            let (mut rows, mut seen): (Vec<&[Datum]>, usize) = (batch.iter().collect(), 0);
+            for partition in rows.chunk_by_mut(|a, b| store.compare_keys(&a[..length], b).is_eq()) {
+                (after, _) = self.partition_of(store, partition[0])?;
+                (self.page.token, seen) = (after.0, seen + partition.len());
+                // The index does not order the rows of a partition, so the batch may lack any row of its last one.
+                let flow = if has_clustering && seen == limit {
+                    self.read_partition(std::slice::from_ref(&after.1)).await?
+                } else {
+                    partition.sort_by(|a, b| self.compare_rows(&a[..self.table.key_len], b));
+                    self.push_rows(partition.iter().copied(), true).await?
+                };
+                if flow == Flow::Stop {
                     return Ok(());
                 }
             }
-            if rows.len() < limit {
+            if batch.len() < limit {
                 break;
             }
-            limit = next_batch_size(&rows);
+            limit = next_batch_size(&batch);
             tokio::task::yield_now().await;
         }
         Ok(())
@@ -314,11 +326,11 @@ impl<'a> Reader<'a> {
         while self.may_run_statement() {
             if prefix.len() == table.key_len {
                 let rows = table.rows.get(self.session, prefix).await?;
-                return self.push_rows(&rows, true).await;
+                return self.push_rows(rows.iter(), true).await;
             }
             let conditions = self.range_conditions(prefix, &after)?;
             let rows = table.rows.scan(self.session, conditions, is_backward, limit).await?;
-            let flow = self.push_rows(&rows, !prefix.is_empty()).await?;
+            let flow = self.push_rows(rows.iter(), !prefix.is_empty()).await?;
             let Some(last) = rows.get(limit - 1).filter(|_| flow == Flow::NextRow) else { return Ok(flow) };
             after = last[..table.key_len].to_vec();
             limit = next_batch_size(&rows);
@@ -343,26 +355,21 @@ impl<'a> Reader<'a> {
         Ok(conditions)
     }
 
-    async fn push_rows(&mut self, rows: &Rows, is_one_partition: bool) -> Result<Flow> {
-        for datums in rows.iter() {
-            let flow = self.push_row(datums).await?;
-            if flow == Flow::Stop || flow == Flow::NextPartition && is_one_partition {
-                return Ok(flow);
+    async fn push_rows(&mut self, rows: impl Iterator<Item = &[Datum]>, is_one_partition: bool) -> Result<Flow> {
+        let table = self.table;
+        for datums in rows {
+            let row = table.rows.decode(datums, self.page.scope.now)?;
+            if row.exists() {
+                self.partition_has_rows = true;
+                let key = table.rows.decode_key(datums)?.into_iter().map(Cell::from);
+                let cells = key.chain(self.statics.iter().cloned()).chain(row.cells).collect();
+                let flow = self.page.push(cells, &datums[..table.key_len]).await?;
+                if flow == Flow::Stop || flow == Flow::NextPartition && is_one_partition {
+                    return Ok(flow);
+                }
             }
         }
         Ok(Flow::NextRow)
-    }
-
-    async fn push_row(&mut self, datums: &[Datum]) -> Result<Flow> {
-        let table = self.table;
-        let row = table.rows.decode(datums, self.page.scope.now)?;
-        if !row.exists() {
-            return Ok(Flow::NextRow);
-        }
-        self.partition_has_rows = true;
-        let key = table.rows.decode_key(datums)?.into_iter().map(Cell::from);
-        let cells = key.chain(self.statics.iter().cloned()).chain(row.cells).collect();
-        self.page.push(cells, &datums[..table.key_len]).await
     }
 }
 
