@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Instant;
 
 use cairn_cluster::{MachineVitals, Survey, Vitals};
-use cairn_engine_api::{Engine, EngineStats};
+use cairn_engine_api::{Admit, Engine, EngineStats};
 use cairn_sql_analytics::Analytics;
 use cairn_sql_session::replication::SlotOverview;
 use cairn_sql_session::{Histogram, HistogramSnapshot, Metric, ReplicaSetOverview, ShardCounter, ShardCounters};
@@ -157,6 +157,7 @@ impl NodeMetrics {
         metrics.extend(machine::resident_bytes().map(resident));
         metrics.push(memory::metric(memory_components(&instances)));
         metrics.extend(engine_metrics(&instances));
+        metrics.extend(instances.first().and_then(|database| memtx_limit(database)));
         metrics.extend(published.iter().filter(|own| !own.slots.is_empty()).flat_map(|own| slot_metrics(&own.slots)));
         metrics.extend(vital_metrics(&Vec::from_iter(published.iter().filter_map(|own| own.vitals.clone()))));
         metrics.extend(published.into_iter().find_map(|own| own.raft).into_iter().flat_map(raft_metrics));
@@ -190,6 +191,13 @@ fn engine_metrics(instances: &[Arc<InstanceMetrics>]) -> [Metric; 2] {
         gauge("cairn_engine_memory_bytes", "Memory of a storage engine.", |stats| stats.memory_bytes),
         gauge("cairn_engine_disk_bytes", "Disk space of a storage engine.", |stats| stats.disk_bytes),
     ]
+}
+
+fn memtx_limit(instance: &InstanceMetrics) -> Option<Metric> {
+    let memtx = instance.engines.iter().find(|(name, _)| *name == "memtx")?.1.upgrade()?;
+    // An engine names its limit when it refuses a write.
+    let Admit::Full { limit, .. } = memtx.capabilities().admission?.admit(u64::MAX) else { return None };
+    Some(Metric::gauge("cairn_memtx_limit_bytes", "The memory limit of memtx.", limit as f64))
 }
 
 fn slot_metrics(slots: &[SlotOverview]) -> [Metric; 3] {
