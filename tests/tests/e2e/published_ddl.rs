@@ -59,9 +59,12 @@ fn definitions_and_computed_values_arrive() {
         let ahead = next(&mut copy) - next(&mut original);
         assert!((0..=33).contains(&ahead), "{sequence} is {ahead} ahead");
     }
-    original.ok("CREATE TEMP TABLE own (n int)");
-    for mixed in ["DROP TABLE own, done", "GRANT SELECT ON own, done TO PUBLIC", "CREATE TABLE t (LIKE own)"] {
-        assert_eq!(original.err(mixed), "0A000", "{mixed}");
+    // The default would use a sequence that ends with the session.
+    original.ok("CREATE TEMP TABLE own (n serial)");
+    original.ok("CREATE FUNCTION pg_temp.f(int) RETURNS boolean LANGUAGE sql AS 'SELECT true'");
+    original.ok("ALTER TABLE own ADD CHECK (pg_temp.f(n))");
+    for included in ["DEFAULTS", "CONSTRAINTS"] {
+        assert_eq!(original.err(&format!("CREATE TABLE t (LIKE own INCLUDING {included})")), "0A000");
     }
 }
 

@@ -57,7 +57,27 @@ COMMENT ON TABLE early IS 'temporary';
 COMMENT ON CONSTRAINT small ON early IS 'temporary';
 GRANT SELECT ON early TO ann;
 SELECT * INTO from_temporary FROM early;
-DROP TABLE early;
+CREATE SEQUENCE lasting;
+CREATE DOMAIN rate AS numeric(4, 1);
+ALTER TABLE early ADD ticket bigint DEFAULT nextval('lasting'), ADD share rate;
+CREATE TABLE like_early (LIKE early INCLUDING ALL);
+CREATE FUNCTION is_short(text) RETURNS boolean IMMUTABLE LANGUAGE sql AS 'SELECT length($1) < 9';
+CREATE TEMP TABLE "Stage" (
+    id int GENERATED ALWAYS AS IDENTITY (START 5 MAXVALUE 900 CYCLE) PRIMARY KEY, gone int, n serial,
+    name text COLLATE "C" NOT NULL DEFAULT 'x' UNIQUE CHECK (is_short(name)), twice int GENERATED ALWAYS AS (n * 2) STORED
+);
+ALTER TABLE "Stage" DROP gone;
+CREATE INDEX by_name ON "Stage" (lower(name)) WHERE n > 0;
+COMMENT ON COLUMN "Stage".name IS 'copied';
+COMMENT ON INDEX by_name IS 'copied too';
+CREATE TEMP VIEW totals AS SELECT 1.5::numeric(4, 1) AS total, 2::rate AS mean;
+CREATE TABLE like_stage (LIKE pg_temp."Stage" INCLUDING ALL EXCLUDING DEFAULTS, LIKE totals, extra int);
+CREATE TABLE IF NOT EXISTS like_stage (LIKE "Stage");
+INSERT INTO like_stage (n, name) VALUES (1, 'a');
+GRANT SELECT ON early, like_stage, "Stage" TO ann;
+GRANT UPDATE (n) ON TABLE like_stage, early TO ann;
+CREATE TABLE obsolete ();
+DROP TABLE IF EXISTS "Stage", missing, public.obsolete, early CASCADE;
 
 -- Transactions and sequences.
 BEGIN;

@@ -8,6 +8,7 @@
 pub(crate) mod computed;
 mod roles;
 mod scope;
+mod temporary;
 mod text;
 
 use std::sync::Arc;
@@ -50,6 +51,7 @@ const SETTINGS: [&str; 10] = [
 /// A DDL statement that is sent if it succeeds.
 pub(crate) struct CapturedDdl {
     replay: Replay,
+    stand_ins: Vec<temporary::StandIn>,
     before: Arc<Catalog>,
 }
 
@@ -61,9 +63,10 @@ impl CapturedDdl {
             return Ok(None);
         }
         let mut text = StatementText::new(text)?;
-        if !scope::is_sent(backend, ddl, &text)? {
+        if !scope::is_sent(backend, ddl, &mut text)? {
             return Ok(None);
         }
+        let stand_ins = temporary::replace_like_sources(backend, ddl, &mut text)?;
         // A subscriber runs the statement in a transaction block.
         if ddl.runs_alone().is_some() {
             text.replace_keyword("concurrently", "");
@@ -74,7 +77,7 @@ impl CapturedDdl {
         let mut replay = in_session(&backend.settings, &backend.activity, &text);
         // A body may refer to temporary tables.
         replay.settings.insert("check_function_bodies".to_owned(), "off".to_owned());
-        Ok(Some(Box::new(Self { replay, before })))
+        Ok(Some(Box::new(Self { replay, stand_ins, before })))
     }
 
     pub(crate) async fn finish(
@@ -83,7 +86,7 @@ impl CapturedDdl {
         ddl: &Ddl,
         deadline: Option<Instant>,
     ) -> Result<(), Failure> {
-        let (Self { replay, before }, database) = (self, backend.database.oid);
+        let (Self { replay, stand_ins, before }, database) = (self, backend.database.oid);
         // The subscriber has the end of the last reservation, which may be outside the new bounds.
         for new in altered_sequences(ddl) {
             if let Some(old) = before.sequence(new.oid) {
@@ -103,7 +106,15 @@ impl CapturedDdl {
             }
             _ => {}
         }
-        Ok(replay.send(backend, database)?)
+        let beside = |sql: &String| Replay { sql: sql.clone(), role: replay.role.clone(), ..Replay::default() };
+        for statement in stand_ins.iter().flat_map(|stand_in| &stand_in.create) {
+            beside(statement).send(backend, database)?;
+        }
+        replay.send(backend, database)?;
+        for stand_in in &stand_ins {
+            beside(&stand_in.drop).send(backend, database)?;
+        }
+        Ok(())
     }
 }
 

@@ -10,11 +10,12 @@ use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::schema_messages::is_local_schema;
 use cairn_sql_types::SqlError;
 
+use super::temporary;
 use super::text::StatementText;
 use crate::ddl::tables_to_lock;
 
-/// Fails with 0A000 if the statement names both kinds of objects.
-pub(super) fn is_sent(backend: &Backend, ddl: &Ddl, text: &StatementText<'_>) -> Result<bool, SqlError> {
+/// Removes the temporary relations from a list that also has permanent ones. Any other mixture fails with 0A000.
+pub(super) fn is_sent(backend: &Backend, ddl: &Ddl, text: &mut StatementText<'_>) -> Result<bool, SqlError> {
     let of_class = |class: Oid, objects: &[Oid]| objects.iter().map(|object| (class, *object)).collect::<Vec<_>>();
     let objects: Vec<(Oid, Oid)> = match ddl {
         // TRUNCATE is a change of rows.
@@ -27,9 +28,6 @@ pub(super) fn is_sent(backend: &Backend, ddl: &Ddl, text: &StatementText<'_>) ->
         | Ddl::LargeObjects { .. }
         | Ddl::Nothing { .. } => return Ok(false),
         Ddl::CreateSchema { name, .. } => return Ok(!name.starts_with("pg_")),
-        Ddl::CreateTable(table) if copies_temporary_table(backend, text) => {
-            of_class(class::SCHEMA, &[table.schema, backend.temporary_schema()])
-        }
         Ddl::CreateTable(table) | Ddl::CreateTableAs { table, .. } => vec![(class::SCHEMA, table.schema)],
         Ddl::CreateSequence { sequence, .. } | Ddl::AlterSequence { sequence, .. } => {
             vec![(class::SCHEMA, sequence.schema)]
@@ -54,6 +52,7 @@ pub(super) fn is_sent(backend: &Backend, ddl: &Ddl, text: &StatementText<'_>) ->
     match objects.iter().filter(|(class, object)| is_local(&catalog, *class, *object)).count() {
         0 => Ok(true),
         local if local == objects.len() => Ok(false),
+        local if temporary::remove_from_list(backend, ddl, text) >= local => Ok(true),
         _ => Err(SqlError::unsupported("publishing a statement on both temporary and permanent objects")
             .hint("A publication of this database has ddl = true. Use separate statements.")),
     }
@@ -72,13 +71,4 @@ fn is_local(catalog: &Catalog, class: Oid, object: Oid) -> bool {
         _ => return object.is_temporary_object(),
     };
     schema.is_some_and(|schema| is_local_schema(catalog, schema))
-}
-
-/// The bound statement does not record the table of a LIKE clause.
-fn copies_temporary_table(backend: &Backend, text: &StatementText<'_>) -> bool {
-    text.names_after("like").iter().any(|name| match name[..] {
-        [table] => backend.catalog().relation(backend.temporary_schema(), table).is_some(),
-        [.., schema, _] => schema.starts_with("pg_temp"),
-        [] => false,
-    })
 }

@@ -38,9 +38,38 @@ impl<'a> StatementText<'a> {
         }
     }
 
-    /// Returns the parts of each qualified name that follows a keyword.
-    pub(super) fn names_after(&self, keyword: &str) -> Vec<Vec<&str>> {
-        self.find(keyword).into_iter().map(|position| self.name_at(position + 1)).collect()
+    /// Returns the position of the token after each occurrence of a keyword.
+    pub(super) fn positions_after(&self, keyword: &str) -> Vec<usize> {
+        self.find(keyword).into_iter().map(|position| position + 1).collect()
+    }
+
+    /// Returns the position after those of `words` that stand at `position` in this order.
+    pub(super) fn skip(&self, position: usize, words: &[&str]) -> usize {
+        words.iter().fold(position, |position, word| position + usize::from(self.is_word(position, word)))
+    }
+
+    /// Returns the positions of the names in the list that starts at `position`.
+    pub(super) fn list_at(&self, position: usize) -> Vec<usize> {
+        let next = |position: &usize| {
+            let end = self.end_of_name(*position);
+            (self.kind(end) == Some(&TokenKind::Punct(','))).then_some(end + 1)
+        };
+        std::iter::successors(Some(position), next).collect()
+    }
+
+    /// Returns whether the token at a position begins an element of a list in parentheses.
+    pub(super) fn starts_element(&self, position: usize) -> bool {
+        matches!(self.kind(position - 1), Some(TokenKind::Punct('(' | ',')))
+    }
+
+    /// Replaces the tokens from `first` to the end of the name at `last`.
+    pub(super) fn replace_names(&mut self, first: usize, last: usize, replacement: &str) {
+        self.replacements.extend((first..self.end_of_name(last)).map(|position| (position, String::new())));
+        self.replacements.insert(first, format!(" {replacement} "));
+    }
+
+    fn end_of_name(&self, position: usize) -> usize {
+        position + (2 * self.name_at(position).len()).saturating_sub(1)
     }
 
     /// Returns the names in `SET name FROM CURRENT`.
@@ -70,7 +99,8 @@ impl<'a> StatementText<'a> {
             .collect()
     }
 
-    fn name_at(&self, mut position: usize) -> Vec<&str> {
+    /// Returns the parts of the qualified name at a position.
+    pub(super) fn name_at(&self, mut position: usize) -> Vec<&str> {
         let mut parts = Vec::new();
         while let Some(TokenKind::Word(part) | TokenKind::Quoted(part)) = self.kind(position) {
             parts.push(&**part);
