@@ -349,3 +349,52 @@ fn a_new_leader_continues_the_subscription() {
         cluster.connect((leader + 1) % 3).query(rows).is_ok_and(|found| found.text() == expected)
     });
 }
+
+#[test]
+fn bad_rows_are_set_aside_and_the_others_stay() {
+    let (postgres, server) = (Postgres::start(), Server::start(&[]));
+    let (mut source, mut target) = (postgres.connect(), server.connect());
+    source.ok("create table t (id int primary key, \"V\" text); create publication p for table t;
+        insert into t select n, case n when 7 then 'seven' else n::text end from generate_series(1, 20000) n");
+    target.ok("create table t (id int primary key, \"V\" int check (\"V\" > 0))");
+    subscribe(&mut target, postgres.port());
+    let remedy = until_error(&mut target, "seven");
+    target.ok(&remedy);
+    until(&mut target, "select count(*) from t", "19999");
+    let rejected = "select operation, new_row, sqlstate from rejected_row where relation = 'public.t' order by 1, 3";
+    assert_eq!(target.ok(rejected).text(), "COPY,\"7\\tseven\",22P02");
+
+    source.ok(
+        "insert into t select n, (30050 - n) * (30050 - n) from generate_series(30001, 30100) n;
+        update t set \"V\" = 'x' where id = 1; update t set \"V\" = '8' where id in (2, 7); delete from t where id = 3",
+    );
+    until(&mut target, "select count(*), sum(\"V\") filter (where id < 4) from t", "20097,9");
+    let expected = r#"COPY,"7\tseven",22P02;INSERT,{"V": "0", "id": "30050"},23514;"#.to_owned()
+        + r#"UPDATE,{"V": "8", "id": "7"},02000;UPDATE,{"V": "x", "id": "1"},22P02"#;
+    assert_eq!(target.ok(rejected).text(), expected);
+    until(&mut target, "select state, rejected >= 3 from cairn_subscription", "following,t");
+
+    // An error that would reject every row stops the worker.
+    source.ok("alter table t add note text; insert into t values (0, '1', '')");
+    until_error(&mut target, "is missing replicated column");
+    assert_eq!(target.ok(rejected).text(), expected);
+}
+
+#[test]
+fn a_failing_subscription_gives_up_its_slot_at_the_limit() {
+    let (postgres, server) = (Postgres::start(), Server::start(&[]));
+    let (mut source, mut target) = (postgres.connect(), server.connect());
+    source.ok("create table t (id int primary key); create publication p for table t; insert into t values (1)");
+    target.ok("create table t (id int primary key check (id > 0))");
+    subscribe(&mut target, postgres.port());
+    until(&mut target, "table t", "1");
+    assert_eq!(target.err("alter subscription s set (max_retained_wal = 'much')"), "22023");
+    target.ok("alter subscription s set (max_retained_wal = '8MB')");
+    source.ok("insert into t values (-1)");
+    until_error(&mut target, "violates check constraint");
+    let slots = "select count(*) from pg_replication_slots where slot_name = 's'";
+    assert_eq!(source.ok(slots).value(), "1");
+    source.ok("select pg_logical_emit_message(true, 'filler', repeat('x', 9000000))");
+    until(&mut source, slots, "0");
+    until(&mut target, "select last_error ~ 'beyond max_retained_wal' from cairn_subscription", "t");
+}

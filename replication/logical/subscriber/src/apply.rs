@@ -1,13 +1,14 @@
 //! The apply loop. It groups whole source transactions into local ones, and confirms each committed position.
 //!
 //! If a group fails, its transactions are read again and committed one by one. The worker therefore stops exactly
-//! before the transaction that conflicts, and can name it.
+//! before the transaction that conflicts, and can name it. With a dead-letter table, it sets the failing rows aside instead.
 
 use std::collections::HashSet;
 use std::time::{Duration, Instant, SystemTime};
 
 use cairn_client::{Connection, Error, Result, quote_literal};
 
+use crate::dead_letter::{self, is_about_row};
 use crate::options::{Options, Origins};
 use crate::pgoutput::{Message, malformed};
 use crate::worker::is_transient;
@@ -18,6 +19,7 @@ use crate::{Lsn, Progress, SlotReader, Worker, origin, replay, source};
 const GROUP_TIME: Duration = Duration::from_millis(100);
 const IDLE_WAIT: Duration = Duration::from_millis(50);
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+const OUT_OF_MEMORY: &str = "53200";
 const PROGRAM_LIMIT_EXCEEDED: &str = "54000";
 
 /// Where the stream stops, so that tables can be copied.
@@ -81,7 +83,7 @@ impl Applier<'_> {
             let start = source::check_slot(source, definition, slot, committed)?;
             let mut applier = Applier {
                 reader: SlotReader::start(&options.source, slot, start, &definition.publications, options.replays_ddl)?,
-                writer: Writer::new(local, definition.oid, options.replays_ddl),
+                writer: Writer::new(local, worker, options),
                 worker,
                 options,
                 progress: &mut *progress,
@@ -102,8 +104,11 @@ impl Applier<'_> {
                 Some(lsn) if lsn > single_until => single_until = lsn,
                 Some(lsn) => {
                     let remedy = remedy(&error);
-                    let hint =
+                    let mut hint =
                         format!("{remedy} To omit the transaction, run {}.", source::skip_command(definition, lsn));
+                    if options.dead_letter.is_none() && is_about_row(&error) {
+                        hint = format!("{hint} {}", dead_letter::advice(definition));
+                    }
                     return Err(error.with_hint(hint));
                 }
                 None => return Err(error),
@@ -160,6 +165,7 @@ impl Applier<'_> {
             (Message::Begin { final_lsn, .. }, None) => {
                 let is_skipped = final_lsn == definition.skip || final_lsn < self.received;
                 self.current = Some(Transaction { final_lsn, is_skipped, ends_group: final_lsn <= self.single_until });
+                self.writer.set_rows_aside(final_lsn <= self.single_until);
                 (self.newest, self.next_origin) = (Some(final_lsn), Some(String::new()));
             }
             (Message::Begin { .. }, Some(_)) | (_, None) => return Err(malformed("it is out of order")),
@@ -216,11 +222,11 @@ impl Applier<'_> {
 
     fn commit(&mut self) -> Result<()> {
         self.progress.commit(self.writer.flush()?, &self.received.to_string())?;
-        let ((applied, missing), has_transactions) = (self.writer.take_counts(), self.newest.take().is_some());
+        let ((applied, rejected), has_transactions) = (self.writer.take_counts(), self.newest.take().is_some());
         (self.committed, self.last_commit) = (self.received, Instant::now());
         self.worker.report(|status| {
             status.applied += applied;
-            status.rejected += missing;
+            status.rejected += rejected;
             status.error.take_if(|_| has_transactions);
         });
         self.reader.confirm(self.committed)
@@ -258,6 +264,9 @@ fn remedy(error: &Error) -> &str {
     if error.code() == PROGRAM_LIMIT_EXCEEDED {
         return "Raise instance.transaction.memory if the transaction's writes exceed it. Beyond 1G, drop the \
             subscription, empty its tables and create it again. If one value is too large, correct the local table.";
+    }
+    if error.code() == OUT_OF_MEMORY {
+        return "Raise instance.memtx.memory, or store the table in vinyl.";
     }
     error.diagnostic().hint.as_deref().unwrap_or("Correct the local table.")
 }

@@ -20,12 +20,16 @@
 //! 1. For all drivers: `definition`, `worker`, `progress`; `slot`, [`pgoutput`] and `lsn` read a slot.
 //! 2. `logical` is the driver for PostgreSQL and Cairn, with `options` and `source`.
 //! 3. `table_copy` copies tables. `apply` follows transactions, `writer` and `table` turn their changes into
-//!    statements, `origin` detects loops, and `replay` runs the DDL of a live copy.
+//!    statements, `origin` detects loops, `replay` runs the DDL of a live copy, and `dead_letter` sets rows aside.
+//!
+//! With `push = true` the two sides are exchanged: the worker reads a local slot and writes to the other database. That
+//! lets `cairn move` keep a PostgreSQL up to date on which it may not create a subscription.
 //!
 //! The items of this crate are public only for its siblings.
 #![doc(hidden)]
 
 mod apply;
+mod dead_letter;
 mod definition;
 mod logical;
 mod lsn;
@@ -46,7 +50,7 @@ pub use definition::{Definition, Driver};
 pub use logical::Logical;
 pub use lsn::Lsn;
 pub use options::parse_boolean;
-pub use progress::Progress;
+pub use progress::{PUSHED_PROGRESS, Progress};
 pub use slot::{SlotReader, connect_replication};
 pub use source::{Published, published_tables};
 pub use worker::{Status, Worker, describe_error};

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use cairn_client::{Config, Connection, Error, Result, quote_identifier};
 
+use crate::options::Options;
 use crate::{Definition, Lsn, Worker, sql};
 
 /// A source that leaves a request unanswered for this long is taken to be gone.
@@ -108,7 +109,15 @@ pub(crate) fn check_slot(source: &mut Connection, definition: &Definition, slot:
     let failed = |code, problem: &str| Error::new(code, format!("replication slot \"{slot}\" {problem}"));
     let query = "SELECT confirmed_flush_lsn, wal_status FROM pg_replication_slots WHERE slot_name = $1";
     let confirmed: Lsn = match sql::rows(source, query, &[slot])?.pop() {
-        None => return Err(failed("42704", "does not exist on the publisher").with_hint(remedy)),
+        None => {
+            let error = failed("42704", "does not exist on the publisher").with_hint(remedy);
+            return Err(match definition.options.get("max_retained_wal").filter(|limit| *limit != "-1") {
+                Some(limit) => error.with_detail(format!(
+                    "A failing subscription drops its slot beyond max_retained_wal ({limit}), and logs that."
+                )),
+                None => error,
+            });
+        }
         Some([_, status]) if status == "lost" => return Err(failed("55000", "has been invalidated").with_hint(remedy)),
         Some([confirmed, _]) => confirmed.parse()?,
     };
@@ -123,6 +132,22 @@ pub(crate) fn check_slot(source: &mut Connection, definition: &Definition, slot:
         return Err(error.with_detail("The publisher was replaced or restored.").with_hint(remedy));
     }
     Ok(confirmed.max(position))
+}
+
+/// Drops the slot of a subscription that has failed, if it retains more than `max_retained_wal`. The subscription cannot
+/// continue then, but the source's disk does not fill.
+pub(crate) fn limit_retained_wal(worker: &Worker, options: &Options) -> Result<()> {
+    let Some(limit) = options.retained_wal_max else { return Ok(()) };
+    let (mut source, slot) = (watched(connect(&options.source)?, worker)?, options.slot()?);
+    let query = "SELECT restart_lsn FROM pg_replication_slots WHERE slot_name = $1 AND restart_lsn IS NOT NULL";
+    let Some(restart) = sql::column(&mut source, query, &[slot])?.pop() else { return Ok(()) };
+    let retained = current_lsn(&mut source)?.0.saturating_sub(restart.parse::<Lsn>()?.0);
+    if retained > limit {
+        sql::column(&mut source, "SELECT pg_drop_replication_slot($1)", &[slot])?;
+        let subscription = worker.definition().name.as_str();
+        tracing::warn!(subscription, slot, retained, "dropped a replication slot that exceeds max_retained_wal");
+    }
+    Ok(())
 }
 
 pub(crate) fn skip_command(definition: &Definition, lsn: Lsn) -> String {

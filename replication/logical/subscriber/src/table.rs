@@ -2,6 +2,7 @@
 
 use cairn_client::{Connection, Error, Result, quote_identifier};
 
+use crate::options::Options;
 use crate::pgoutput::{Relation, Tuple, Value, malformed};
 use crate::sql;
 
@@ -21,6 +22,16 @@ pub(crate) enum Operation {
     Delete,
 }
 
+impl Operation {
+    pub(crate) fn keyword(self) -> &'static str {
+        match self {
+            Self::Insert => "INSERT",
+            Self::Update => "UPDATE",
+            Self::Delete => "DELETE",
+        }
+    }
+}
+
 /// What determines the statement for a change.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Shape {
@@ -34,6 +45,8 @@ pub(crate) struct Shape {
 struct Column {
     name: String,
     type_name: String,
+    /// The equality operator.
+    equals: String,
     is_always_identity: bool,
     is_primary_key: bool,
     is_indexed: bool,
@@ -69,9 +82,15 @@ const COLUMNS: &str = "SELECT a.attname, format_type(a.atttypid, -1), a.attident
     LEFT JOIN pg_index i ON i.indrelid = a.attrelid AND a.attnum = ANY ((i.indkey::int2[])[0:i.indnkeyatts - 1])
     WHERE a.attrelid = $1::text::regclass AND a.attnum > 0 AND NOT a.attisdropped GROUP BY 1, 2, 3, 4";
 
+/// The columns whose equality operator an extension of PostgreSQL defines. The session has no search path to find it.
+const EXTENSION_EQUALITY: &str = "SELECT a.attname, format('OPERATOR(%s.=)', o.oprnamespace::regnamespace)
+    FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid AND t.typtype = 'b' AND t.oid >= 16384
+    JOIN pg_operator o ON o.oprname = '=' AND o.oprleft = t.oid AND o.oprright = t.oid AND o.oprowner = t.typowner
+    WHERE a.attrelid = $1::text::regclass";
+
 impl Table {
-    /// Returns `None` if the table does not belong to the subscription. With `takes_all`, every table does.
-    pub(crate) fn open(local: &mut Connection, id: u32, remote: &Relation, takes_all: bool) -> Result<Option<Self>> {
+    /// Returns `None` if the table does not belong to the subscription. With `ddl` or `push`, every table does.
+    pub(crate) fn open(local: &mut Connection, id: u32, remote: &Relation, options: &Options) -> Result<Option<Self>> {
         let name = sql::qualified(&remote.schema, &remote.name);
         let mismatch = |problem: String| {
             let message =
@@ -80,13 +99,18 @@ impl Table {
         };
         let find = "SELECT c.relkind, r.state FROM pg_class c
             LEFT JOIN pg_subscriber.relation r ON r.id = $1 AND r.relid = c.oid WHERE c.oid = to_regclass($2)";
-        let found = sql::rows(local, find, &[&id.to_string(), &name])?.pop();
-        let [kind, state] = found.ok_or_else(|| mismatch("does not exist".to_owned()))?;
-        if state.is_empty() && !takes_all {
+        let is_pushed = options.pushes_to.is_some();
+        let mut found = match is_pushed {
+            true => sql::rows(local, "SELECT relkind, 'r' FROM pg_class WHERE oid = to_regclass($1)", &[&name])?,
+            false => sql::rows(local, find, &[&id.to_string(), &name])?,
+        };
+        let [kind, state] = found.pop().ok_or_else(|| mismatch("does not exist".to_owned()))?;
+        if state.is_empty() && !options.replays_ddl {
             return Ok(None);
         }
         let (mut others, mut generated_names, mut key_length) = (Vec::<Column>::new(), Vec::new(), 0);
         let mut has_deferrable_key = false;
+        let operators = if is_pushed { sql::rows::<2>(local, EXTENSION_EQUALITY, &[&name])? } else { Vec::new() };
         for [column, type_name, identity, generated, primary, indexed, user_type, deferrable] in
             sql::rows(local, COLUMNS, &[&name])?
         {
@@ -96,6 +120,7 @@ impl Table {
             others.extend(generated.is_empty().then(|| Column {
                 name: quote_identifier(&column),
                 type_name,
+                equals: operators.iter().find(|[own, _]| *own == column).map_or("=", |[_, equals]| equals).to_owned(),
                 is_always_identity: identity == "a",
                 is_primary_key: primary == "t",
                 is_indexed: indexed == "t",
@@ -191,7 +216,7 @@ impl Table {
     fn condition(&self, shape: &Shape) -> String {
         let (mut terms, mut number) = (Vec::new(), shape.assigned.len());
         for at in &self.key {
-            let Column { name, type_name, is_indexed, has_user_type, .. } = &self.columns[*at];
+            let Column { name, type_name, equals, is_indexed, has_user_type, .. } = &self.columns[*at];
             let text_of = |value: &str| match has_user_type {
                 true => format!("nullif(format('%L', {value}), 'NULL')"),
                 false => format!("{value}::text"),
@@ -203,7 +228,7 @@ impl Table {
             }
             number += 1;
             if !self.is_key_full || *is_indexed {
-                terms.push(format!("{name} = ${number}::{type_name}"));
+                terms.push(format!("{name} {equals} ${number}::{type_name}"));
             }
             if self.is_key_full {
                 // Some types have no equality, and that of others does not tell 1.0 from 1.00.
@@ -228,14 +253,18 @@ impl Table {
         (self.published > 0).then(|| format!("COPY {} ({}) FROM STDIN", self.name, self.names(self.published)))
     }
 
+    /// Returns the quoted names of the columns in a change's tuples.
+    pub(crate) fn published_columns(&self) -> impl Iterator<Item = &str> {
+        self.columns[..self.published].iter().map(|column| column.name.as_str())
+    }
+
     /// Names a change and its row, for the context of an error.
     pub(crate) fn describe(&self, change: &Change) -> String {
         let shown = (0..self.published).filter(|at| self.key.is_empty() || self.key.contains(at)).map(|at| {
             let text = change.identity()[at].text().unwrap_or("null");
             format!("{} = {}", self.columns[at].name, &text[..text.floor_char_boundary(VALUE_BYTES_SHOWN)])
         });
-        let operation = format!("{:?}", change.operation).to_uppercase();
-        format!("applying {operation} to table {}, row ({})", self.name, sql::list(shown))
+        format!("applying {} to table {}, row ({})", change.operation.keyword(), self.name, sql::list(shown))
     }
 }
 

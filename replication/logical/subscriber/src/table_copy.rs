@@ -15,6 +15,7 @@ use bytes::{Buf, Bytes};
 use cairn_client::{Connection, Error, Event, Response, Result, quote_identifier, quote_literal};
 
 use crate::apply::Goal;
+use crate::dead_letter::{self, DeadLetters, is_about_row};
 use crate::logical::connect_as_replica;
 use crate::options::Options;
 use crate::slot::connect_replication;
@@ -132,6 +133,7 @@ pub(crate) fn copy_pending_tables(
     snapshot: Snapshot,
     progress: &Progress,
     local: &mut Connection,
+    dead_letters: Option<DeadLetters<'_>>,
 ) -> Result<()> {
     let Snapshot { sessions, tables, has_failed, .. } = snapshot;
     let (pending, next, failure) = (pending_tables(worker, local)?, AtomicUsize::new(0), OnceLock::new());
@@ -148,9 +150,10 @@ pub(crate) fn copy_pending_tables(
             })?;
             let published = &without_generated(&mut local, &table.name, published)?;
             let mut rows = source.simple_query(&copy_out_statement(&table.name, published))?;
-            if let Err(error) = table.load(worker, &mut rows, published, &mut local, progress) {
+            if let Err(error) = table.load(worker, &mut rows, published, &mut local, progress, dead_letters) {
+                let has_remedy = dead_letters.is_none() && is_about_row(&error) && error.diagnostic().hint.is_none();
                 // Otherwise dropping `rows` would read the rest of the table.
-                fail(error);
+                fail(if has_remedy { error.with_hint(dead_letter::advice(worker.definition())) } else { error });
                 break;
             }
         }
@@ -235,6 +238,7 @@ impl PendingTable {
         published: &Published,
         local: &mut Connection,
         progress: &Progress,
+        dead_letters: Option<DeadLetters<'_>>,
     ) -> Result<()> {
         let statement = match published.columns.as_slice() {
             [] => format!("COPY {} FROM STDIN", self.name),
@@ -243,7 +247,11 @@ impl PendingTable {
         let is_empty = local.execute(&format!("SELECT FROM {} LIMIT 1", self.target))? == 0;
         let mut size = if is_empty { PIECE_BYTES_MIN } else { usize::MAX };
         let mut piece = Piece { rows, row: Bytes::new(), room: 0, end: None };
-        let mut copied = piece.load(local, &statement, size)?;
+        let destination = Destination { statement: &statement, table: &self.name, dead_letters };
+        if let Some(dead_letters) = dead_letters {
+            dead_letters.forget_copy(local, &self.name)?;
+        }
+        let mut copied = piece.load(local, &destination, size)?;
         if piece.end.is_none() {
             let mut other = connect_as_replica(worker)?;
             while piece.end.is_none() {
@@ -252,15 +260,23 @@ impl PendingTable {
                 self.store_state(local, progress, "d", copied)?;
                 let commit = local.simple_query("COMMIT")?;
                 size = size.saturating_mul(2).min(PIECE_BYTES_MAX);
-                let loaded = piece.load(&mut other, &statement, size);
+                let loaded = piece.load(&mut other, &destination, size);
                 copied += commit.count().and(loaded)?;
                 std::mem::swap(local, &mut other);
-                worker.report(|status| status.error = None);
+                // A table that does not fit makes progress in each attempt, and would never be seen to fail.
+                worker.report(|status| status.error.take_if(|error| !error.starts_with("out of memory")));
             }
         }
         piece.end.transpose()?;
         self.commit(local, progress, "r", copied)
     }
+}
+
+/// Where the rows of a table go.
+struct Destination<'a> {
+    statement: &'a str,
+    table: &'a str,
+    dead_letters: Option<DeadLetters<'a>>,
 }
 
 /// Reads whole rows of `COPY TO` until its room is used up.
@@ -275,10 +291,22 @@ struct Piece<'a, 'b> {
 
 impl Piece<'_, '_> {
     /// Begins a transaction and copies about `size` bytes in it. Returns the number of rows.
-    fn load(&mut self, local: &mut Connection, statement: &str, size: usize) -> Result<u64> {
-        self.room = size;
+    fn load(&mut self, local: &mut Connection, destination: &Destination<'_>, size: usize) -> Result<u64> {
         local.execute("BEGIN")?;
-        local.copy_in(statement, self)
+        let Some(dead_letters) = destination.dead_letters else {
+            self.room = size;
+            return local.copy_in(destination.statement, self);
+        };
+        // Rows may have to be sent again, so they are buffered.
+        let (mut left, mut copied) = (size, 0);
+        while left > 0 && self.end.is_none() {
+            let mut text = Vec::new();
+            self.room = left.min(PIECE_BYTES_MAX);
+            self.read_to_end(&mut text).map_err(|error| Error::new("58030", error.to_string()))?;
+            left = left.saturating_sub(text.len());
+            copied += dead_letters.copy(local, destination.statement, destination.table, &text)?;
+        }
+        Ok(copied)
     }
 }
 

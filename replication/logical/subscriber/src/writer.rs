@@ -6,9 +6,11 @@ use std::rc::Rc;
 
 use cairn_client::{Connection, Error, Event, Pipeline, Result, Statement, TransactionStatus};
 
+use crate::dead_letter::{DeadLetters, is_about_row};
+use crate::options::Options;
 use crate::pgoutput::{Message, Relation, Tuple, Value, malformed};
-use crate::sql;
 use crate::table::{Change, Operation, Shape, Table};
+use crate::{Worker, sql};
 
 /// The replies to this many changes fit into a socket's buffer, so the server never waits for the worker.
 const PENDING_CHANGES_MAX: usize = 2000;
@@ -23,7 +25,10 @@ type Pending = (Numbered, Change);
 pub(crate) struct Writer<'a> {
     connection: &'a mut Connection,
     subscription: u32,
-    takes_all_tables: bool,
+    options: &'a Options,
+    dead_letters: Option<DeadLetters<'a>>,
+    /// Whether a change that fails goes to the dead letters. This costs a savepoint for each batch.
+    sets_rows_aside: bool,
     /// By the source's OID, like `tables`.
     relations: HashMap<u32, Relation>,
     tables: HashMap<u32, Option<Numbered>>,
@@ -32,15 +37,17 @@ pub(crate) struct Writer<'a> {
     pending: Vec<Pending>,
     pending_bytes: usize,
     applied: u64,
-    missing: u64,
+    rejected: u64,
 }
 
 impl<'a> Writer<'a> {
-    pub(crate) fn new(connection: &'a mut Connection, subscription: u32, takes_all_tables: bool) -> Self {
+    pub(crate) fn new(connection: &'a mut Connection, worker: &'a Worker, options: &'a Options) -> Self {
         Self {
             connection,
-            subscription,
-            takes_all_tables,
+            subscription: worker.definition().oid,
+            options,
+            dead_letters: DeadLetters::of(worker, options),
+            sets_rows_aside: false,
             relations: HashMap::new(),
             tables: HashMap::new(),
             tables_opened: 0,
@@ -48,7 +55,7 @@ impl<'a> Writer<'a> {
             pending: Vec::new(),
             pending_bytes: 0,
             applied: 0,
-            missing: 0,
+            rejected: 0,
         }
     }
 
@@ -59,15 +66,20 @@ impl<'a> Writer<'a> {
         }
     }
 
+    /// Chooses whether the changes that fail from now on go to the dead-letter table, if there is one.
+    pub(crate) fn set_rows_aside(&mut self, is_on: bool) {
+        self.sets_rows_aside = is_on;
+    }
+
     /// Makes later changes read the local schema again.
     pub(crate) fn forget_tables(&mut self) {
         self.tables.clear();
         self.statements.clear();
     }
 
-    /// Returns and resets the numbers of changes that were applied, and that found no row.
+    /// Returns and resets the numbers of changes that were applied, and that found no row or were set aside.
     pub(crate) fn take_counts(&mut self) -> (u64, u64) {
-        (std::mem::take(&mut self.applied), std::mem::take(&mut self.missing))
+        (std::mem::take(&mut self.applied), std::mem::take(&mut self.rejected))
     }
 
     /// Queues an insert, update or delete, or runs a truncation.
@@ -99,7 +111,7 @@ impl<'a> Writer<'a> {
             return Ok(known.clone());
         }
         let remote = self.relations.get(&oid).ok_or_else(|| malformed("a change names an unknown relation"))?;
-        let table = Table::open(self.connection, self.subscription, remote, self.takes_all_tables)?;
+        let table = Table::open(self.connection, self.subscription, remote, self.options)?;
         self.tables_opened += 1;
         let table = table.map(|table| (self.tables_opened, Rc::new(table)));
         self.tables.insert(oid, table.clone());
@@ -126,8 +138,34 @@ impl<'a> Writer<'a> {
         if self.pending.iter().any(|((_, table), _)| table.has_deferrable_key) {
             self.connection.execute("SET CONSTRAINTS ALL DEFERRED")?;
         }
-        let (pending, mut sent, mut at) = (std::mem::take(&mut self.pending), 0, 0);
+        let pending = std::mem::take(&mut self.pending);
         self.pending_bytes = 0;
+        match self.dead_letters.filter(|_| self.sets_rows_aside && !pending.is_empty()) {
+            Some(dead_letters) => self.send_or_set_aside(&pending, dead_letters)?,
+            None => self.send(&pending)?,
+        }
+        Ok(self.connection)
+    }
+
+    /// Halves the changes until each that fails stands alone.
+    fn send_or_set_aside(&mut self, changes: &[Pending], dead_letters: DeadLetters<'_>) -> Result<()> {
+        let counts = (self.applied, self.rejected);
+        self.connection.execute("SAVEPOINT changes")?;
+        let error = match self.send(changes) {
+            Err(error) if is_about_row(&error) => error,
+            sent => return sent.and_then(|()| self.connection.execute("RELEASE changes").map(drop)),
+        };
+        self.connection.execute("ROLLBACK TO changes; RELEASE changes")?;
+        (self.applied, self.rejected) = counts;
+        if let [((_, table), change)] = changes {
+            self.rejected += 1;
+            return dead_letters.store_change(self.connection, table, change, &error);
+        }
+        changes.chunks(changes.len().div_ceil(2)).try_for_each(|half| self.send_or_set_aside(half, dead_letters))
+    }
+
+    fn send(&mut self, pending: &[Pending]) -> Result<()> {
+        let (mut sent, mut at) = (0, 0);
         let kind = |((number, _), change): &Pending| (*number, change.operation);
         for run in pending.chunk_by(|a, b| kind(a) == kind(b)) {
             let ((_, table), first) = &run[0];
@@ -141,8 +179,7 @@ impl<'a> Writer<'a> {
             }
             at += run.len();
         }
-        self.execute(&pending[sent..])?;
-        Ok(self.connection)
+        self.execute(&pending[sent..])
     }
 
     fn execute(&mut self, changes: &[Pending]) -> Result<()> {
@@ -167,18 +204,18 @@ impl<'a> Writer<'a> {
         if sent.is_empty() {
             return Ok(());
         }
-        let (mut response, mut done) = (pipeline.send(self.connection)?, 0);
+        let (mut response, mut done, mut missing) = (pipeline.send(self.connection)?, 0, Vec::new());
         loop {
             match (response.next_event(), sent.get(done)) {
-                (Ok(None), _) => return Ok(()),
+                (Ok(None), _) => break,
                 (Ok(Some(Event::Complete(tag))), Some((table, change))) if tag.rows() > Some(1) => {
                     let error = Error::new("21000", "a change matches more than one row");
                     let hint = "If the publisher's key has a generated column, set REPLICA IDENTITY FULL there and \
                         copy the table again. Otherwise give the local table the publisher's key.";
                     return Err(error.with_context(table.describe(change)).with_hint(hint));
                 }
-                (Ok(Some(Event::Complete(tag))), _) => {
-                    *(if tag.rows() == Some(0) { &mut self.missing } else { &mut self.applied }) += 1;
+                (Ok(Some(Event::Complete(tag))), change) => {
+                    missing.extend(change.copied().filter(|_| tag.rows() == Some(0)));
                     done += 1;
                 }
                 (Ok(_), _) => {}
@@ -186,6 +223,16 @@ impl<'a> Writer<'a> {
                 (Err(error), None) => return Err(error),
             }
         }
+        drop(response);
+        self.applied += (done - missing.len()) as u64;
+        self.rejected += missing.len() as u64;
+        // The row may have been set aside earlier, and this change has its newer values.
+        if let Some(dead_letters) = self.dead_letters {
+            for (table, change) in missing {
+                dead_letters.store_change(self.connection, table, change, &Error::new("02000", "no row matches"))?;
+            }
+        }
+        Ok(())
     }
 }
 
