@@ -23,7 +23,7 @@ const IS_HARMLESS: &str = "has_function_privilege('public', p.oid, 'EXECUTE')
         ELSE p.proname ~ '^(nextval|clock_timestamp|timeofday|random|gen_random_uuid|uuid_generate_v(1|1mc|4))$' END";
 
 /// Whether the owner of the table `c` may do all that the apply worker does.
-const OWNER_MAY_APPLY: &str = "has_schema_privilege(c.relowner, c.relnamespace, 'USAGE') AND (
+pub(crate) const OWNER_MAY_APPLY: &str = "has_schema_privilege(c.relowner, c.relnamespace, 'USAGE') AND (
     SELECT bool_and(has_table_privilege(c.relowner, c.oid, privilege))
     FROM unnest(ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE', 'TRUNCATE']) privilege)";
 
@@ -33,12 +33,12 @@ const RESTRICTS_OWNER: &str = "c.relkind = 'r' AND c.relrowsecurity AND c.relfor
 
 /// Returns whether a database applies a subscription as the subscription's owner.
 pub(crate) fn is_needed_by(database: &Database) -> bool {
-    !database.is_cairn && sql::major_version(&database.connection) < 16
+    !database.is_cairn && database.is_superuser && sql::major_version(&database.connection) < 16
 }
 
 /// Lists the code that applying a change can reach and that an ordinary role controls. Each row has the object, a
 /// function that it calls and the role, and then a table on which that role lacks privileges, if there is one.
-fn user_code(database: &mut Database) -> Result<Vec<[String; 4]>> {
+pub(crate) fn user_code(database: &mut Database) -> Result<Vec<[String; 4]>> {
     let relations = relations();
     // Defaults count, because they fill a column that has been dropped on Cairn.
     let query = format!(

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use cairn_client::{Config, Connection, Error, Result, parse_conninfo};
 use cairn_subscriber::sql::{self, USER_SCHEMA};
 
-use crate::apply_role;
+use crate::{apply_role, fence};
 
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How long terminated sessions may take to end.
@@ -45,11 +45,12 @@ impl Endpoint {
     }
 }
 
-/// A superuser's session, which can write although the database is read-only.
+/// A session that can write although the database is read-only. On Cairn it is a superuser's.
 pub(crate) struct Database {
     pub(crate) endpoint: Endpoint,
     pub(crate) connection: Connection,
     pub(crate) is_cairn: bool,
+    pub(crate) is_superuser: bool,
     /// The quoted name of the database.
     pub(crate) name: String,
 }
@@ -58,8 +59,9 @@ pub(crate) struct Database {
 pub(crate) fn relations() -> String {
     format!(
         "(SELECT c.*, format('%I.%I', n.nspname, c.relname) AS name FROM pg_class c
-        JOIN pg_namespace n ON n.oid = c.relnamespace WHERE {USER_SCHEMA}
-        AND c.oid NOT IN (SELECT objid FROM pg_depend WHERE classid = 1259 AND deptype = 'e')) c"
+        JOIN pg_namespace n ON n.oid = c.relnamespace WHERE {USER_SCHEMA} AND n.nspname <> '{}'
+        AND c.oid NOT IN (SELECT objid FROM pg_depend WHERE classid = 1259 AND deptype = 'e')) c",
+        fence::NAME
     )
 }
 
@@ -68,8 +70,9 @@ impl Database {
         let mut connection = Connection::connect(&sql::with_known_settings(endpoint.config.clone()))?;
         let is_cairn = sql::is_cairn(&mut connection)?;
         let name = sql::value(&mut connection, "SELECT quote_ident(current_database())", &[])?;
-        let mut database = Self { endpoint: endpoint.clone(), connection, is_cairn, name };
-        if database.value("SHOW is_superuser", &[])? != "on" {
+        let is_superuser = sql::value(&mut connection, "SHOW is_superuser", &[])? == "on";
+        let mut database = Self { endpoint: endpoint.clone(), connection, is_cairn, is_superuser, name };
+        if is_cairn && !is_superuser {
             return Err(Error::new(
                 "42501",
                 format!("user \"{}\" is not a superuser on {database}", endpoint.config.user),
@@ -160,6 +163,11 @@ impl Database {
     pub(crate) fn recreate_slot(&mut self, slot: &str) -> Result<()> {
         self.drop_slot(slot)?;
         self.column("SELECT lsn FROM pg_create_logical_replication_slot($1, 'pgoutput')", &[slot]).map(drop)
+    }
+
+    /// Makes a slot skip all that has been committed by now.
+    pub(crate) fn advance_slot(&mut self, slot: &str) -> Result<()> {
+        self.column("SELECT end_lsn FROM pg_replication_slot_advance($1, pg_current_wal_lsn())", &[slot]).map(drop)
     }
 }
 

@@ -10,7 +10,7 @@ use cairn_subscriber::sql::{self, USER_SCHEMA};
 
 use crate::apply_role::NAME_PATTERN;
 use crate::database::{Database, relations};
-use crate::{Link, digest, fence, inventory};
+use crate::{Link, digest, fence, inventory, roles};
 
 const ROWS_PER_INSERT: usize = 500;
 
@@ -25,6 +25,7 @@ pub(crate) fn read(database: &mut Database) -> Result<Definitions> {
         "pg_proc p JOIN {schemas} ON n.oid = pronamespace
         WHERE p.oid NOT IN (SELECT objid FROM pg_depend WHERE classid = 1255 AND deptype IN ('e', 'i'))"
     );
+    let roles = roles::catalog(database)?;
     let queries = format!(
         "SELECT 'the definition of ' || c.name, concat_ws(' ', c.relrowsecurity, c.relforcerowsecurity,
                 CASE WHEN c.relkind IN ('v', 'm') THEN concat(pg_get_viewdef(c.oid), c.reloptions)
@@ -47,7 +48,7 @@ pub(crate) fn read(database: &mut Database) -> Result<Definitions> {
         SELECT format('the definition of %s', p.oid::regprocedure), pg_get_functiondef(p.oid) FROM {routines}
             AND prokind <> 'a';
         SELECT format('role %I', rolname), ROW(rolsuper, rolinherit, rolcreaterole, rolcreatedb, rolcanlogin,
-            rolreplication, rolbypassrls, rolconnlimit, rolpassword, rolvaliduntil)::text FROM pg_authid
+            rolreplication, rolbypassrls, rolconnlimit, rolpassword, rolvaliduntil)::text FROM {roles}
             WHERE rolname !~ '^pg_|{NAME_PATTERN}';
         SELECT format('the membership of %s in %s', member::regrole, roleid::regrole), bool_or(admin_option)
             FROM pg_auth_members WHERE member::regrole::text !~ '{NAME_PATTERN}' GROUP BY 1;

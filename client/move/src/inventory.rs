@@ -7,7 +7,7 @@ use cairn_subscriber::sql::USER_SCHEMA;
 
 use crate::database::{Database, relations};
 use crate::definitions::{self, Definitions};
-use crate::{Kind, Link, apply_role, fence, owner_query, refused};
+use crate::{Kind, Link, apply_role, fence, owner_query, push, refused, search_path};
 
 const LACKS_IDENTITY: &str = "c.relkind = 'r' AND c.relreplident <> 'f' AND NOT EXISTS (SELECT FROM pg_index i
     WHERE i.indrelid = c.oid AND i.indimmediate
@@ -98,8 +98,9 @@ impl Link {
 
     /// Fails if the source could not apply the target's changes after a switch.
     pub(crate) fn check_way_back(&mut self) -> Result<()> {
-        let mut problems = apply_role::problems(&mut self.source)?;
-        if !self.source.is_cairn {
+        let mut problems = self.code_problems()?;
+        // Cairn's own worker finds a row by all its columns.
+        if !self.source.is_cairn && !self.pushes_back {
             for table in
                 self.source.relations_where(&format!("c.relkind = 'r' AND EXISTS ({GENERATED_IN_IDENTITY})"))?
             {
@@ -110,6 +111,16 @@ impl Link {
             }
         }
         self.require_way_back(&problems)
+    }
+
+    /// Describes the code of the source's tables that would fail, or gain privileges, on the way back.
+    pub(crate) fn code_problems(&mut self) -> Result<Vec<String>> {
+        if self.source.is_cairn {
+            return Ok(Vec::new());
+        }
+        let source = &mut self.source;
+        let privileges = if self.pushes_back { push::problems(source)? } else { apply_role::problems(source)? };
+        Ok([privileges, search_path::problems(source)?].concat())
     }
 
     pub(crate) fn require_way_back(&self, problems: &[String]) -> Result<()> {
@@ -151,6 +162,23 @@ impl Link {
         Ok(())
     }
 
+    /// Lists the replication that the source takes part in, and that does not move with it.
+    pub(crate) fn warn_of_other_replication(&mut self) -> Result<()> {
+        let query = "SELECT format('publication %I is not moved: create it in Cairn after the switch', pubname)
+                FROM pg_publication WHERE pubname <> $1
+            UNION ALL SELECT format('the consumer of replication slot %I stays on PostgreSQL, where changes end with the \
+                    way back: point it at Cairn before --finish', slot_name)
+                FROM pg_replication_slots
+                WHERE slot_name <> $1 AND NOT temporary AND coalesce(database = current_database(), true)
+            UNION ALL SELECT format('subscription %I is not moved: disable it before the switch, and create it in Cairn',
+                    subname)
+                FROM pg_subscription JOIN pg_database d ON d.oid = subdbid
+                WHERE datname = current_database() AND subname <> 'cairn_move'";
+        let own = self.slot()?;
+        self.source.column(query, &[&own])?.iter().for_each(|warning| self.print(format!("warning: {warning}")));
+        Ok(())
+    }
+
     /// Fails if the source's schema has changed during a move. Only what holds data can block the way back. With
     /// `records`, changes that both sides have made become the new baseline.
     pub(crate) fn check_same_schema(&mut self, records: bool) -> Result<()> {
@@ -159,7 +187,7 @@ impl Link {
         }
         let (mut missing, oid) = (self.missing_objects()?, self.require_subscription()?.oid);
         if self.target.is_cairn {
-            let query = "SELECT name FROM pg_subscriber.baseline WHERE id = $1 AND kind = 'omitted'";
+            let query = "SELECT name FROM pg_subscriber.baseline WHERE id = $1 AND kind IN ('omitted', 'delayed')";
             for omitted in self.target.column(query, &[&oid])? {
                 missing.remove(&omitted);
             }
@@ -190,8 +218,10 @@ impl Link {
     /// Returns the source's tables that a move does not replicate yet.
     pub(crate) fn unsubscribed_tables(&mut self) -> Result<Vec<String>> {
         let subscription = self.require_subscription()?;
-        let subscribed =
-            format!("c.oid IN (SELECT srrelid FROM pg_subscription_rel WHERE srsubid = {})", subscription.oid);
+        let subscribed = match self.is_pushed() {
+            true => "true".to_owned(),
+            false => format!("c.oid IN (SELECT srrelid FROM pg_subscription_rel WHERE srsubid = {})", subscription.oid),
+        };
         let subscribed = BTreeSet::from_iter(self.target.relations_where(&subscribed)?);
         let published = "SELECT format('%I.%I', schemaname, tablename) FROM pg_publication_tables WHERE pubname = $1";
         let published = BTreeSet::from_iter(self.source.column(published, &[&subscription.slot])?);
@@ -203,6 +233,8 @@ impl Link {
         let tables = if self.kind == Kind::Move { self.unsubscribed_tables()? } else { Vec::new() };
         if tables.is_empty() {
             return Ok(());
+        } else if self.is_pushed() {
+            return self.push_new_tables(&tables);
         }
         let refresh = format!("ALTER SUBSCRIPTION {} REFRESH PUBLICATION", self.kind.name());
         // The first refresh forgets a table that was dropped and created again, so that the second one copies it.
@@ -213,6 +245,9 @@ impl Link {
             }
         }
         self.publish()?;
+        self.target.execute("BEGIN")?;
+        self.delay_constraints()?;
+        self.target.execute("COMMIT")?;
         self.target.execute(&refresh)
     }
 

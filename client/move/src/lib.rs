@@ -15,12 +15,15 @@
 //! 1. `database` and `link`.
 //! 2. `moving`, with `inventory`, `definitions` and `collation`; `copying` and `trial`. Both load a `script` and copy
 //!    `roles`.
+//!    The check also asks `privileges`, `capacity` and `search_path`; `unvalidated` delays NOT VALID constraints.
 //! 3. `switch`, with `verify`, `fence`, `sequences`, `checksum`, `owner_query` and `apply_role`.
+//! 4. `push` is the way back to a PostgreSQL on which the user is not a superuser.
 //!
 //! The items of this crate are public only for the command line.
 #![doc(hidden)]
 
 mod apply_role;
+mod capacity;
 mod checksum;
 mod collation;
 mod copying;
@@ -32,11 +35,15 @@ mod inventory;
 mod link;
 mod moving;
 mod owner_query;
+mod privileges;
+mod push;
 mod roles;
 mod script;
+mod search_path;
 mod sequences;
 mod switch;
 mod trial;
+mod unvalidated;
 mod verify;
 
 pub use cairn_subscriber::describe_error;

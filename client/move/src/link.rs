@@ -7,7 +7,7 @@ use cairn_subscriber::{Lsn, sql};
 
 use crate::database::{Database, Endpoint, POLL_INTERVAL, Subscription, relations};
 use crate::definitions::Definitions;
-use crate::{Console, digest, fence, refused, sequences};
+use crate::{Console, capacity, digest, fence, push, refused, sequences, unvalidated};
 
 /// A subscription whose attempts keep failing this often will not recover by itself.
 const FAILURES_MAX: u64 = 3;
@@ -37,6 +37,8 @@ pub struct Link {
     pub(crate) source: Database,
     pub(crate) target: Database,
     pub(crate) console: Console,
+    /// Whether Cairn writes its changes to PostgreSQL after a switch, because PostgreSQL cannot subscribe.
+    pub(crate) pushes_back: bool,
 }
 
 /// Since when a subscription has been failing, and its count of errors then.
@@ -45,14 +47,17 @@ type Failing = Option<(Instant, u64)>;
 impl Link {
     /// Connects to both databases.
     pub fn open(kind: Kind, from: &Endpoint, to: &Endpoint, console: Console) -> Result<Self> {
-        let (source, target) = (Database::open(from)?, Database::open(to)?);
+        let (mut source, mut target) = (Database::open(from)?, Database::open(to)?);
         match (kind, source.is_cairn, target.is_cairn) {
             (_, _, false) => {
                 Err(refused(format!("{target} is not Cairn"), "To return to PostgreSQL, use --switch-back."))
             }
             (Kind::Move, true, _) => Err(refused(format!("{source} is not PostgreSQL"), "Use `cairn copy`.")),
             (Kind::Copy, false, _) => Err(refused(format!("{source} is not Cairn"), "Use `cairn move`.")),
-            _ => Ok(Self { kind, source, target, console }),
+            _ => {
+                let pushes_back = kind == Kind::Move && push::is_needed(&mut source, &mut target)?;
+                Ok(Self { kind, source, target, console, pushes_back })
+            }
         }
     }
 
@@ -66,6 +71,20 @@ impl Link {
 
     /// Ends the replication before a switch. Both databases are then writable.
     pub fn abort(&mut self) -> Result<()> {
+        match self.end_before_switch() {
+            // The source must not go on retaining WAL only because the target can write nothing.
+            Err(error) if error.code() == capacity::OUT_OF_MEMORY && !self.has_switched()? => {
+                let slot = self.slot()?;
+                self.unpublish(&slot)?;
+                let hint =
+                    "The source's slot is dropped. Delete rows in Cairn or raise its limit, and repeat the command.";
+                Err(error.with_hint(hint))
+            }
+            done => done,
+        }
+    }
+
+    fn end_before_switch(&mut self) -> Result<()> {
         if self.has_switched()? {
             let hint = match self.kind {
                 Kind::Move => "Use --finish, or --switch-back first.",
@@ -74,7 +93,11 @@ impl Link {
             return Err(refused(format!("{} has become the writable side", self.target), hint));
         }
         // An interrupted switch may have left these. An enabled subscription makes the source a copy of a third side.
-        let upstream = [self.source.subscription(Kind::Move.name())?, self.source.subscription(Kind::Copy.name())?];
+        let upstream = [
+            self.source.subscription(Kind::Move.name())?,
+            self.source.subscription(Kind::Copy.name())?,
+            self.target.subscription(push::NAME)?,
+        ];
         if !upstream.iter().flatten().any(|subscription| subscription.is_enabled) {
             self.reversed(Self::remove)?;
             fence::lift(&mut self.source)?;
@@ -82,6 +105,7 @@ impl Link {
         if self.kind == Kind::Move && self.subscription()?.is_some() {
             // Otherwise the target's sequences would return keys that it has received.
             self.target.execute(&format!("ALTER SUBSCRIPTION {} DISABLE", self.kind.name()))?;
+            self.add_delayed_constraints(unvalidated::ALL)?;
             if let Err(error) = self.target.execute(&sequences::positions(&mut self.source, false)?) {
                 self.print(format!("warning: cannot copy the sequences: {error}"));
             }
@@ -99,6 +123,8 @@ impl Link {
         }
         self.reversed(Self::remove)?;
         self.remove()?;
+        push::end(&mut self.source)?;
+        self.reversed(Self::validate_foreign_keys)?;
         fence::lift(&mut self.target)?;
         self.print(format!("The move is finished. {} stays read-only and receives no more changes.", self.source));
         Ok(())
@@ -109,7 +135,23 @@ impl Link {
     }
 
     pub(crate) fn subscription(&mut self) -> Result<Option<Subscription>> {
-        self.target.subscription(self.kind.name())
+        let (subscriber, name) = self.subscriber();
+        subscriber.subscription(name)
+    }
+
+    /// Returns whether the source's worker writes to the target.
+    pub(crate) fn is_pushed(&self) -> bool {
+        self.pushes_back && !self.target.is_cairn
+    }
+
+    /// Returns the database that has the subscription, and the subscription's name.
+    pub(crate) fn subscriber(&mut self) -> (&mut Database, &'static str) {
+        if self.is_pushed() { (&mut self.source, push::NAME) } else { (&mut self.target, self.kind.name()) }
+    }
+
+    pub(crate) fn drop_subscription(&mut self) -> Result<()> {
+        let (subscriber, name) = self.subscriber();
+        subscriber.drop_subscription(name)
     }
 
     /// Returns the subscription, and fails unless its slot is on the source.
@@ -163,18 +205,27 @@ impl Link {
 
     /// Creates the subscription. Without a first copy it starts disabled.
     pub(crate) fn subscribe(&mut self, slot: &str, copies: bool) -> Result<()> {
+        if self.is_pushed() {
+            return self.create_pusher(slot);
+        }
         let (connection, slot) =
             (quote_literal(&format_conninfo(&self.source.endpoint.options)), quote_identifier(slot));
-        let (name, ddl) = (self.kind.name(), if self.kind == Kind::Copy { ", ddl = true" } else { "" });
+        let (name, options) = match self.kind {
+            Kind::Copy => (self.kind.name(), ", ddl = true".to_owned()),
+            Kind::Move if self.target.is_cairn => {
+                (self.kind.name(), format!(", max_retained_wal = '{}'", capacity::RETAINED_WAL_MAX))
+            }
+            Kind::Move => (self.kind.name(), String::new()),
+        };
         self.target.execute(&format!(
             "CREATE SUBSCRIPTION {name} CONNECTION {connection} PUBLICATION {slot}
-            WITH (slot_name = {slot}, create_slot = false, copy_data = {copies}, enabled = {copies}{ddl})"
+            WITH (slot_name = {slot}, create_slot = false, copy_data = {copies}, enabled = {copies}{options})"
         ))
     }
 
     pub(crate) fn remove(&mut self) -> Result<()> {
         let slot = self.slot()?;
-        self.target.drop_subscription(self.kind.name())?;
+        self.drop_subscription()?;
         self.unpublish(&slot)
     }
 
@@ -192,7 +243,8 @@ impl Link {
     ) -> Result<()> {
         let slot = self.slot()?;
         let prepared = self.publish().and_then(|()| load(self, &slot)).and_then(|()| self.subscribe(&slot, true));
-        if let Err(error) = prepared.and_then(|()| self.record_baseline(definitions)) {
+        let recorded = prepared.and_then(|()| self.record_baseline(definitions));
+        if let Err(error) = recorded.and_then(|()| self.delay_constraints()) {
             self.target.connection.rollback();
             if let Err(error) = self.unpublish(&slot) {
                 self.print(format!("warning: cannot drop replication slot {slot}, so run --abort: {error}"));
@@ -228,6 +280,7 @@ impl Link {
             std::thread::sleep(STATUS_INTERVAL);
         }
         drop(bar);
+        self.add_delayed_constraints(unvalidated::OF_TABLES)?;
         self.refresh_views(is_new)?;
         self.drain(Duration::MAX)?;
         let end: Lsn = self.source.value("SELECT pg_current_wal_lsn()", &[])?.parse()?;
@@ -249,6 +302,7 @@ impl Link {
             self.print(format!("Table {table} is copied again."));
             self.target.column(discard, &[&subscription.oid, table])?;
         }
+        self.delay_constraints()?;
         self.target.execute(&format!("ALTER SUBSCRIPTION {} ENABLE; COMMIT", self.kind.name()))
     }
 
@@ -296,7 +350,7 @@ impl Link {
 
     /// Fails if the subscription is disabled or keeps failing.
     fn check_health(&mut self, failing: &mut Failing) -> Result<()> {
-        let name = self.kind.name();
+        let name = self.subscriber().1;
         let Some(subscription) = self.subscription()?.filter(|found| found.is_enabled) else {
             let hint = format!(
                 "End a trial with --resume, repeat an interrupted switch, or run ALTER SUBSCRIPTION {name} ENABLE."
@@ -306,13 +360,19 @@ impl Link {
         let postgres =
             "SELECT apply_error_count, 'see the log of PostgreSQL' FROM pg_stat_subscription_stats WHERE subid = $1";
         let cairn = "SELECT errors, last_error FROM cairn_subscription WHERE name = $1 AND state = 'failing'";
-        let (query, key) = if self.target.is_cairn { (cairn, name) } else { (postgres, subscription.oid.as_str()) };
-        let Some([errors, cause]) = self.target.rows(query, &[key])?.pop() else {
+        capacity::require_room(&mut self.target)?;
+        let subscriber = self.subscriber().0;
+        let (query, key) = if subscriber.is_cairn { (cairn, name) } else { (postgres, subscription.oid.as_str()) };
+        let Some([errors, cause]) = subscriber.rows(query, &[key])?.pop() else {
             *failing = None;
             return Ok(());
         };
         let errors: u64 = errors.parse().unwrap_or(0);
         let (since, before) = *failing.get_or_insert((Instant::now(), errors));
+        // Each attempt may copy for a long time before it fails again.
+        if errors > before && cause.starts_with("out of memory") {
+            return Err(capacity::out_of_memory(&self.target, cause.lines().next().unwrap_or_default()));
+        }
         match errors >= before + FAILURES_MAX && since.elapsed() > FAILURE_TIME {
             true => Err(Error::new("55000", format!("the subscription on {} keeps failing: {cause}", self.target))),
             false => Ok(()),

@@ -13,7 +13,7 @@ use crate::collation::DefaultCollation;
 use crate::database::Database;
 use crate::inventory::holds_data;
 use crate::roles::Globals;
-use crate::{Link, apply_role, owner_query, refused, script};
+use crate::{Link, owner_query, privileges, refused, script};
 
 /// The server's defaults that change what an application sees.
 const CARRIED_SETTINGS: [&str; 5] =
@@ -30,11 +30,13 @@ impl Link {
         if self.is_under_way()? {
             self.check_replicable()?;
             self.check_same_schema(false)?;
+            self.warn_of_other_replication()?;
+            self.print_retained_wal()?;
         } else {
             self.plan(pg_dump)?;
         }
         if way_back {
-            let problems = apply_role::problems(&mut self.source)?;
+            let problems = self.code_problems()?;
             self.require_way_back(&problems)?;
         }
         self.print("The check found no problem.");
@@ -59,6 +61,7 @@ impl Link {
         self.check_same_schema(true)?;
         self.subscribe_new_tables()?;
         self.follow(is_new)?;
+        self.print_retained_wal()?;
         self.print("Run the command with --switch when the application is ready to reconnect.");
         Ok(())
     }
@@ -75,10 +78,21 @@ impl Link {
         if sql::major_version(&self.source.connection) < 15 {
             return Err(Error::new("0A000", "moving from PostgreSQL before version 15 is not supported"));
         }
+        // Nothing else can be read without the privileges.
+        let lacking = privileges::problems(&mut self.source)?;
+        self.require_none(
+            &lacking,
+            "the database cannot move yet",
+            "Correct the problems above. Nothing was changed.",
+        )?;
         let mut problems = server_problems(&mut self.source)?;
         problems.extend(self.unreplicable()?);
         problems.extend(self.widened_roles()?);
-        self.warn_of_membership_options()?;
+        self.warn_of_roles()?;
+        self.warn_of_lasting_sessions()?;
+        self.warn_of_other_replication()?;
+        self.warn_of_unlimited_wal()?;
+        self.warn_of_unvalidated_domains()?;
         let mut globals = self.read_globals()?;
         globals.settings = [self.server_defaults()?, globals.settings].concat();
         let (present, mut schema) = (self.target.tables()?, Vec::new());
@@ -94,6 +108,7 @@ impl Link {
         }
         self.target.execute("BEGIN")?;
         let (failures, warnings) = self.load(&globals, &schema)?;
+        problems.extend(self.memory_problem()?);
         self.target.execute("ROLLBACK")?;
         warnings.iter().for_each(|warning| self.print(format!("warning: a setting is left out: {warning}")));
         let hint = match failures.is_empty() {
@@ -158,5 +173,7 @@ fn dump_schema(source: &Database, program: &Path) -> Result<Vec<String>> {
     if !output.status.success() {
         return Err(failed(&String::from_utf8_lossy(&output.stderr)));
     }
-    script::statements(output.stdout)
+    // `heap` would mean the server's default engine, but the user may have chosen another for this database.
+    let chooses_heap = |statement: &String| statement.trim_end_matches(';') == "SET default_table_access_method = heap";
+    Ok(script::statements(output.stdout)?.into_iter().filter(|statement| !chooses_heap(statement)).collect())
 }

@@ -9,7 +9,7 @@ use cairn_client::Result;
 use crate::database::Database;
 
 const ORDINARY_OWNER: &str = "SELECT relowner::regrole FROM pg_class c JOIN pg_roles r ON r.oid = relowner
-    WHERE c.oid = $1::text::regclass AND NOT rolsuper";
+    WHERE c.oid = $1::text::regclass AND NOT rolsuper AND rolname <> current_user";
 
 /// Returns the one text value of a query over `table`, or the empty string. A transaction must be open, and on
 /// PostgreSQL it must not be read-only.

@@ -1,7 +1,7 @@
 //! The switch, after which the target accepts writes and the source follows it.
 //!
 //! The tables are compared beforehand (`verify`). Writes pause only for draining the slot, copying sequences and
-//! creating the reverse slot. Both sides are equal at that point, so each takes a snapshot, and a second comparison after
+//! advancing the reverse slot. Both sides are equal at that point, so each takes a snapshot, and a second comparison after
 //! the pause confirms that.
 
 use std::time::{Duration, Instant};
@@ -9,12 +9,16 @@ use std::time::{Duration, Instant};
 use cairn_client::{Error, Result};
 
 use crate::database::Database;
-use crate::{Console, Endpoint, Kind, Link, apply_role, checksum, equality, fence, refused, sequences, trial};
+use crate::{
+    Console, Endpoint, Kind, Link, apply_role, checksum, definitions, equality, fence, push, refused, sequences, trial,
+    unvalidated,
+};
 
 /// The pause begins once catching up takes less than this, or after this many tries.
 const CLOSE_ENOUGH: (Duration, usize) = (Duration::from_secs(1), 5);
 /// A target that needs longer during the pause makes the switch fail, so that the source takes writes again.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(60);
+const SLOT_TIME_MAX: &str = "5min";
 
 impl Link {
     /// Makes the target the writable side. With `way_back`, the source then subscribes to it.
@@ -46,7 +50,7 @@ impl Link {
             }
         };
         let unfinished = |error: Error| error.with_hint("The switch is incomplete. Repeat the command.");
-        self.target.drop_subscription(self.kind.name()).map_err(unfinished)?;
+        self.drop_subscription().map_err(unfinished)?;
         fence::lift(&mut self.target).map_err(unfinished)?;
         let seconds = paused.elapsed().as_secs_f64();
         self.print(format!("Switched: {} accepts writes. Writes were paused for {seconds:.2} s.", self.target));
@@ -59,11 +63,18 @@ impl Link {
             // DROP PUBLICATION locks distributed tables, and could deadlock with a reader that has only some locks.
             let locked = checksum::lock(&mut old, tables);
             let old = scope.spawn(move || locked.and_then(|()| checksum::compute(&mut old, tables, &|_, _| {})));
-            self.complete_switch(&slot).map_err(unfinished)?;
+            // Preparing PostgreSQL for a push needs exclusive locks, which the reader would hold up.
+            let waits_for_readers = self.pushes_back && !self.source.is_cairn;
+            if !waits_for_readers {
+                self.complete_switch(&slot).map_err(unfinished)?;
+            }
             let [old, new] = [old, new].map(|thread| {
                 let sums = thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
                 sums.map_err(|error| error.with_context("comparing checksums after the completed switch"))
             });
+            if waits_for_readers {
+                self.complete_switch(&slot).map_err(unfinished)?;
+            }
             self.compare(tables, &old?, &new?)
         })
     }
@@ -71,8 +82,8 @@ impl Link {
     fn check_switch(&mut self) -> Result<()> {
         self.require_subscription()?;
         let enabled = "SELECT subname FROM pg_subscription s JOIN pg_database d ON d.oid = subdbid
-            WHERE datname = current_database() AND subenabled AND subslotname IS NOT NULL";
-        if let Some(name) = self.source.column(enabled, &[])?.pop() {
+            WHERE datname = current_database() AND subenabled AND subslotname IS NOT NULL AND subname <> $1";
+        if let Some(name) = self.source.column(enabled, &[push::NAME])?.pop() {
             return Err(refused(
                 format!("subscription \"{name}\" would go on writing to {}", self.source),
                 "Disable it.",
@@ -83,6 +94,7 @@ impl Link {
         self.subscribe_new_tables()?;
         require_copied(&mut self.target, self.kind)?;
         self.verify_tables()?;
+        self.add_delayed_constraints(unvalidated::OF_TABLES)?;
         // A copy replays each REFRESH.
         if self.kind == Kind::Move { self.refresh_views(true) } else { Ok(()) }
     }
@@ -100,8 +112,13 @@ impl Link {
             };
             self.reversed(prepare)
                 .map_err(|error| error.with_hint("--no-way-back switches without replicating in reverse."))?;
+            self.create_reverse_slot(&reverse_slot)?;
         }
         self.catch_up()?;
+        if way_back {
+            // This leaves little to skip during the pause.
+            self.target.advance_slot(&reverse_slot)?;
+        }
         let prepared = "SELECT gid FROM pg_prepared_xacts WHERE database = current_database()";
         self.source.wait_until_none("prepared transactions", prepared, &[])?;
         let paused = Instant::now();
@@ -120,14 +137,22 @@ impl Link {
         self.check_same_definitions(false)?;
         self.drain(DRAIN_TIME_MAX)?;
         self.target.execute(&sequences::positions(&mut self.source, false)?)?;
+        self.add_delayed_constraints(unvalidated::ALL)?;
         if way_back {
-            self.target.execute("SET statement_timeout = '20s'")?;
-            let hint = "A new replication slot waits for the open transactions of the target's server.";
-            self.target.recreate_slot(&reverse_slot).map_err(|error| error.with_hint(hint))?;
-            self.target.execute("RESET statement_timeout")?;
+            // The slot must not send back what the target has received.
+            self.target.advance_slot(&reverse_slot)?;
         }
         readers.iter_mut().try_for_each(checksum::take_snapshot)?;
         Ok((paused, checksum::tables(&mut self.source)?))
+    }
+
+    /// Must precede the pause, because a new slot waits for the open transactions of all databases on its server.
+    fn create_reverse_slot(&mut self, slot: &str) -> Result<()> {
+        self.print(format!("Creating the slot for the way back, once the open transactions on {} end.", self.target));
+        self.target.execute(&format!("SET statement_timeout = '{SLOT_TIME_MAX}'"))?;
+        let hint = "A new replication slot waits for the open transactions of the target's server.";
+        self.target.recreate_slot(slot).map_err(|error| error.with_hint(hint))?;
+        self.target.execute("RESET statement_timeout")
     }
 
     /// Waits until the target is so close behind the source that draining takes little time.
@@ -145,7 +170,17 @@ impl Link {
     fn complete_switch(&mut self, slot: &str) -> Result<()> {
         self.unpublish(slot)?;
         let name = self.kind.name();
-        if self.source.subscription(name)?.is_some() {
+        if self.is_pushed() {
+            self.validate_foreign_keys()?;
+        }
+        if self.pushes_back && !self.source.is_cairn {
+            self.reversed(Self::start_pusher)?;
+        } else if let Some(reverse) = self.source.subscription(name)? {
+            if self.is_pushed() && !reverse.is_enabled {
+                // The baseline was recorded while PostgreSQL's triggers and foreign keys were suspended.
+                let definitions = definitions::read(&mut self.target)?;
+                self.reversed(|back| back.record_definitions(&reverse.oid, &definitions))?;
+            }
             equality::define(&mut self.source)?;
             self.source.execute(&format!("ALTER SUBSCRIPTION {name} ENABLE"))?;
         }

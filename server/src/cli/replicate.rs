@@ -12,10 +12,10 @@ const CONSOLE: Console = Console { print: process::print, progress_bar: cairn_sh
 
 #[derive(Args)]
 pub(super) struct Move {
-    /// The PostgreSQL database, as a superuser. Cairn's server connects to this URL too. The default port is 5432.
+    /// The PostgreSQL database, as a superuser or as its owner with REPLICATION. Cairn's server connects to this URL too. The default port is 5432.
     #[arg(long, value_name = "URL")]
     from: String,
-    /// The Cairn database, as a superuser. After the switch, PostgreSQL connects to this URL too.
+    /// The Cairn database, as a superuser. If --from is a superuser too, PostgreSQL connects to this URL after the switch.
     #[arg(long, value_name = "URL")]
     to: String,
     /// Only list what prevents the move. Changes nothing.

@@ -100,6 +100,7 @@ mod manual;
 mod monitoring;
 mod moved_rows;
 mod moving;
+mod moving_hosted;
 mod mutated_messages;
 mod mutated_sql;
 mod nested_locking;

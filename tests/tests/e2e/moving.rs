@@ -115,7 +115,7 @@ fn the_syntax_of_later_versions_is_refused_by_name() {
     client.ok("create table t (period int, enforced int, unique (period, enforced))");
 }
 
-fn assert_nothing_left(side: &mut Client) {
+pub(crate) fn assert_nothing_left(side: &mut Client) {
     let left = "select slot_name from pg_replication_slots union select pubname from pg_publication
         union select subname from pg_subscription";
     // A temporary slot lasts until its sender has exited.
@@ -218,7 +218,8 @@ fn baselines_of_released_versions_show_only_real_changes() {
         let slot = server.connect().ok("select subslotname from pg_subscription").text();
         source.ok(&format!("select pg_create_logical_replication_slot('{slot}', 'pgoutput')"));
         let check = || mover(&postgres, "postgres", &server, &["--check"]);
-        assert_eq!(succeeds(&mut check()).trim(), "The check found no problem.");
+        let report = succeeds(&mut check());
+        assert!(report.contains("The check found no problem.") && !report.contains("warning"), "{report}");
         source.ok("create or replace view cheap as select id from item where cost < 20;
             alter policy own on item using (id > 1); alter domain price set default 1");
         let problems = fails(&mut check(), "has changed");
@@ -321,4 +322,126 @@ fn a_role_that_would_gain_privileges_is_named() {
         server.connect().ok("create role maker login");
     }
     succeeds(&mut check());
+}
+
+#[test]
+fn constraints_that_are_not_valid_follow_the_rows() {
+    let (postgres, server) = (Postgres::start(), Server::start(&[]));
+    let mover = |flags: &[&str]| mover(&postgres, "postgres", &server, flags);
+    let mut source = postgres.connect();
+    source.ok("create domain amount as int; create table a (id int primary key, v int, w amount);
+        create table heir (primary key (id)) inherits (a);
+        insert into a values (1, -1, 1), (2, 2, -2); insert into heir values (3, -3, 3);
+        alter table a add constraint signed check (v >= 0) not valid; comment on constraint signed on a is 'new rows';
+        alter domain amount add constraint counted check (value >= 0) not valid;
+        alter domain amount add constraint dropped check (value < 9) not valid");
+    assert!(succeeds(&mut mover(&[])).contains("VALIDATE CONSTRAINT counted"));
+    let checks = "select conname, convalidated, obj_description(oid, 'pg_constraint') from pg_constraint
+        where conname in ('signed', 'counted', 'dropped') order by 1, 3";
+    assert_eq!(server.connect().ok(checks).text(), "signed,f,new rows;signed,f,null");
+    source.ok("update a set v = 5 where id = 2; alter domain amount drop constraint dropped");
+    until(&mut server.connect(), "select v from a where id = 2", "5");
+    // The switch copies this table again.
+    let mut target = server.connect();
+    target.ok("set cairn.read_only = off");
+    target.ok("delete from a where id = 1");
+    assert!(succeeds(&mut mover(&["--switch"])).contains("is copied again"));
+    assert_eq!(server.connect().ok(checks).text(), postgres.connect().ok(checks).text());
+    for row in ["a values (4, -1, 0)", "heir values (4, -1, 0)", "a values (4, 0, -1)"] {
+        assert_eq!(server.connect().err(&format!("insert into {row}")), "23514");
+    }
+}
+
+#[test]
+fn a_function_that_needs_a_search_path_leaves_no_way_back() {
+    let (postgres, server) = (Postgres::start(), Server::start(&[]));
+    let mover = |flags: &[&str]| mover(&postgres, "postgres", &server, flags);
+    postgres.connect().ok("create function low() returns int language sql immutable as 'select 0';
+        create function fine(n int) returns bool language plpgsql immutable as 'begin return abs(n) > LOW(); end';
+        create function outer_check(n int) returns bool language sql immutable as 'select public.fine(n)';
+        create function unused() returns int language sql as 'select low()';
+        create table a (id int primary key check (outer_check(id)))");
+    let problems = fails(&mut mover(&["--check"]), "there would be no way back");
+    assert_eq!(problems.matches("problem:").count(), 1, "{problems}");
+    succeeds(&mut mover(&[]));
+    fails(&mut mover(&["--switch"]), "there would be no way back");
+    let remedy = problems.lines().find_map(|line| line.split_once("switch: run ")).unwrap().1;
+    assert_eq!(remedy, "ALTER FUNCTION public.fine(integer) SET search_path = public");
+    postgres.connect().ok(remedy);
+    let mut target = server.connect();
+    target.ok("set cairn.read_only = off");
+    target.ok(remedy);
+    succeeds(&mut mover(&["--switch"]));
+    server.connect().ok("insert into a values (1)");
+    until(&mut postgres.connect(), "table a", "1");
+}
+
+#[test]
+fn the_check_lists_what_stays_behind() {
+    let (postgres, server) = (Postgres::start(), Server::start(&[]));
+    let mover = |flags: &[&str]| mover(&postgres, "postgres", &server, flags);
+    let mut source = postgres.connect();
+    source.ok("select pg_create_logical_replication_slot('warehouse', 'pgoutput')");
+    source.ok("create table a (id int primary key); create publication facts for table a;
+        create user modern password 'x'; set password_encryption = md5; create user dated password 'x'");
+    let report = succeeds(&mut mover(&["--check"]));
+    for part in ["publication facts", "slot warehouse", "role dated has an MD5 password", "set max_slot_wal_keep_size"]
+    {
+        assert!(report.contains(part), "{part}: {report}");
+    }
+    assert!(!report.contains("modern"), "{report}");
+    succeeds(&mut mover(&[]));
+    let report = succeeds(&mut mover(&["--check"]));
+    assert!(report.contains("of WAL for the move (max_slot_wal_keep_size = -1, max_retained_wal = 10GB)"), "{report}");
+    assert!(report.contains("slot warehouse") && !report.contains("cairn_move"), "{report}");
+}
+
+#[test]
+fn tables_that_exceed_memtx_are_named_and_fit_into_vinyl() {
+    let (postgres, server) = (Postgres::start(), Server::start(&["instance.memtx.memory=8M"]));
+    let mover = |flags: &[&str]| mover(&postgres, "postgres", &server, flags);
+    let mut source = postgres.connect();
+    source.ok("create table a (id int primary key, v text);
+        insert into a select n, repeat(md5(n::text), 50) from generate_series(1, 6000) n");
+    let problems = fails(&mut mover(&["--check"]), "cannot move yet");
+    let remedy = problems.split_once("on disk with ").and_then(|(_, rest)| rest.split_once(" in Cairn")).unwrap().0;
+    server.connect().ok("create database disk");
+    server.connect().ok(&remedy.replace("postgres", "disk"));
+    let to_disk = |flags: &[&str]| {
+        let mut mover = command(&binary());
+        mover.args(["move", "--from", &postgres.url(), "--to", &format!("{}?dbname=disk", url(server.port()))]);
+        succeeds(mover.arg("--pg-dump").arg(postgres.client_program("pg_dump").get_program()).args(flags))
+    };
+    to_disk(&[]);
+    assert_eq!(Client::connect_to(server.port(), "disk").unwrap().ok("select count(*) from a").value(), "6000");
+    to_disk(&["--abort"]);
+
+    // The check cannot see the size of compressed values.
+    source.ok("truncate a; insert into a select n, repeat(md5(n::text), 200) from generate_series(1, 3000) n");
+    fails(&mut mover(&[]), "do not fit into the memory");
+    // Whether or not Cairn can still write, PostgreSQL is relieved.
+    mover(&["--abort"]).output().unwrap();
+    assert_nothing_left(&mut source);
+}
+
+#[test]
+fn an_open_transaction_on_the_target_does_not_pause_the_source() {
+    let (postgres, server) = (Postgres::start(), Server::start(&[]));
+    let mover = |flags: &[&str]| mover(&postgres, "postgres", &server, flags);
+    postgres.connect().ok("create table a (id int primary key)");
+    server.connect().ok("create database other");
+    succeeds(&mut mover(&[]));
+    let mut other = Client::connect_to(server.port(), "other").unwrap();
+    other.ok("create table t (n int)");
+    other.ok("begin; insert into t values (1)");
+    let switch = mover(&["--switch"]).stdout(Stdio::piped()).spawn().unwrap();
+    let waits = "select count(*) from pg_stat_activity where query ~ '^SELECT lsn FROM pg_create_logical'";
+    until(&mut server.connect(), waits, "1");
+    postgres.connect().ok("insert into a values (1)");
+    other.ok("commit");
+    let output = switch.wait_with_output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    // The first row would stop the way back if it returned.
+    server.connect().ok("insert into a values (2)");
+    until(&mut postgres.connect(), "select id from a order by 1", "1;2");
 }
