@@ -330,7 +330,7 @@ fn constraints_that_are_not_valid_follow_the_rows() {
     let mover = |flags: &[&str]| mover(&postgres, "postgres", &server, flags);
     let mut source = postgres.connect();
     source.ok("create domain amount as int; create table a (id int primary key, v int, w amount);
-        create table heir (primary key (id)) inherits (a);
+        create table heir () inherits (a); alter table heir replica identity full;
         insert into a values (1, -1, 1), (2, 2, -2); insert into heir values (3, -3, 3);
         alter table a add constraint signed check (v >= 0) not valid; comment on constraint signed on a is 'new rows';
         alter domain amount add constraint counted check (value >= 0) not valid;

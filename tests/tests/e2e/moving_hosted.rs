@@ -85,7 +85,7 @@ const ENFORCEMENT: &str =
 
 #[test]
 fn to_cairn_and_back_under_writes() {
-    let (postgres, mut server) = (hosted(), Server::start(&[]));
+    let (mut postgres, mut server) = (hosted(), Server::start(&[]));
     as_admin(&postgres).ok(SHOP);
     let enforcement = as_admin(&postgres).ok(ENFORCEMENT).text();
     let report = succeeds(&mut mover(&postgres, &server, &["--check"]));
@@ -93,24 +93,27 @@ fn to_cairn_and_back_under_writes() {
         report.contains("role app moves without its password") && !report.contains("admin moves without its"),
         "{report}"
     );
-    let switch = |server: &Server, flag: &str| {
-        let report = succeeds(&mut mover(&postgres, server, &[flag]));
+    let switch = |postgres: &Postgres, server: &Server, flag: &str| {
+        let report = succeeds(&mut mover(postgres, server, &[flag]));
         println!("{report}");
         assert!(report.contains("are equal") && !report.contains("warning") && !report.contains("again"), "{report}");
         if flag == "--switch" {
-            assert!(succeeds(&mut mover(&postgres, server, &[flag])).contains("Already switched"));
+            assert!(succeeds(&mut mover(postgres, server, &[flag])).contains("Already switched"));
         }
     };
     let mut commits = under_writes(Client::connect_as(postgres.port(), "app", "shop").unwrap(), || {
         succeeds(&mut mover(&postgres, &server, &[]));
-        switch(&server, "--switch");
+        switch(&postgres, &server, "--switch");
     });
     let passwords = "select rolname, left(rolpassword, 5) from pg_authid where rolname in ('admin', 'app') order by 1";
     assert_eq!(server.connect().ok(passwords).text(), "admin,SCRAM;app,null");
     assert_eq!(as_admin(&postgres).err("begin read write; delete from address; commit"), "25006");
 
-    // The way back applies each transaction once, whenever Cairn stops.
-    commits += under_writes(server.connect(), || server.kill());
+    // The way back applies each transaction once, whenever either side stops.
+    commits += under_writes(server.connect(), || {
+        postgres.restart();
+        server.kill();
+    });
     server.restart().unwrap();
     server.connect().ok(
         "update customer set id = -id where id in (select customer from purchase except select customer from address);
@@ -121,7 +124,7 @@ fn to_cairn_and_back_under_writes() {
     server.connect().ok(&format!("{late}; insert into late values (1, 1)"));
     fails(&mut mover(&postgres, &server, &["--switch-back"]), "has changed");
     as_admin(&postgres).ok(&format!("begin read write; {late}; commit"));
-    commits += under_writes(server.connect(), || switch(&server, "--switch-back"));
+    commits += under_writes(server.connect(), || switch(&postgres, &server, "--switch-back"));
 
     let mut source = as_admin(&postgres);
     assert_eq!(source.ok("table late").text(), "1,1");
