@@ -153,6 +153,7 @@ mod routines;
 mod row_addresses;
 mod row_security;
 mod saved_databases;
+mod semi_joins;
 mod session_settings;
 mod shard_aware_drivers;
 mod sharded_answers;

@@ -7,9 +7,10 @@ use cairn_sql_types::functions::procedure::TRANSITION_ROWS;
 use cairn_sql_types::kernel::Body;
 use cairn_sql_types::{Type, TypeId, functions};
 
-use super::Builder;
+use super::{Builder, Mark};
 use crate::eval::column_code;
 use crate::exec::evaluator::{Expression, Expressions, Subplan};
+use crate::exec::memo::MemoPlan;
 use crate::exec::register::RegisterId;
 use crate::explain::SubplanRole;
 use crate::plan::{NotShort, Planned, is_volatile_call};
@@ -92,15 +93,21 @@ impl Builder<'_> {
             depends: Box::default(),
             always_runs: false,
             epoch,
+            memo: None,
         });
         Ok(self.subplans.len() - 1)
     }
 
     fn subplan(&mut self, subquery: &Subquery, kind: SubqueryKind) -> Planned<usize> {
-        let path = self.planner.subquery(subquery, kind == SubqueryKind::Exists)?;
-        let (mark, epoch) = (self.mark(), self.new_register());
+        let is_exists = kind == SubqueryKind::Exists;
+        let rewritten = is_exists.then(|| self.planner.decorrelated_exists(subquery)).flatten();
+        let subquery = rewritten.as_ref().unwrap_or(subquery);
+        let path = self.planner.subquery(subquery, is_exists)?;
+        let (mark, effects, epoch) = (self.mark(), self.effects, self.new_register());
         let (outer_epoch, nodes) = (self.epoch.replace(epoch), std::mem::take(&mut self.subplan_nodes));
+        self.filter_limits.subqueries += 1;
         let stream = self.query(&subquery.query, &path)?;
+        self.filter_limits.subqueries -= 1;
         (self.epoch, self.subplan_nodes) = (outer_epoch, nodes);
         let (depends, output) = (self.outer_registers(mark), stream.output());
         let number = self.subplans.len() + 1;
@@ -108,9 +115,23 @@ impl Builder<'_> {
         self.subplan_nodes.push(stream.explain.in_role(role));
         let always_runs = !subquery.outer.is_empty() && subquery.query.any_expr(&mut is_volatile_call);
         let width = subquery.query.columns.len();
-        self.subplans.push(Subplan { node: stream.node, kind, output, width, depends, always_runs, epoch });
+        let memo = if self.effects == effects && !always_runs { self.memo(subquery, mark) } else { None };
+        self.subplans.push(Subplan { node: stream.node, kind, output, width, depends, always_runs, epoch, memo });
         self.own_subplans.push(self.subplans.len() - 1);
         Ok(self.subplans.len() - 1)
+    }
+
+    /// Plans the cache for the results of a correlated subquery that was built since `mark`, if its outer columns can be
+    /// the key.
+    fn memo(&self, subquery: &Subquery, mark: Mark) -> Option<MemoPlan> {
+        let column = |(rel, column, ty): &(RelId, usize, Type)| {
+            MemoPlan::supports(ty.id).then(|| Some((self.column(*rel, *column, ty.id).ok()?, ty.id)))?
+        };
+        let first_key = self.mark().reads;
+        let columns: Vec<_> = subquery.outer.iter().map(column).collect::<Option<_>>()?;
+        let reads = self.reads.borrow();
+        let is_covered = |read: &(RegisterId, usize)| read.0 >= mark.registers || reads[first_key..].contains(read);
+        (!columns.is_empty() && reads[mark.reads..first_key].iter().all(is_covered)).then(|| MemoPlan::new(columns))
     }
 }
 

@@ -2,21 +2,29 @@
 
 use std::sync::Arc;
 
-use cairn_sql_binder::tree::{Body, Distinct, Expr, FromItem, OutputColumn, Query, RelId, Select, Target};
+use cairn_sql_binder::tree::{Expr, FromItem, OutputColumn, Query, RelId, Target};
+use cairn_sql_catalog::hidden_rows::has_policies;
 use cairn_sql_types::{Type, TypeId};
 
+use super::grouping::sort_column;
+use super::query::{HASH_AGGREGATE, UNITS_PER_MICRO};
 use super::{Builder, Mark, Stream};
+use crate::exec::adaptive::{Adaptive, AdaptivePlan};
 use crate::exec::cte::CteScan;
 use crate::exec::external::{ExternalRows, ExternalScan};
 use crate::exec::function::{FunctionPlan, FunctionScan, SetCall};
-use crate::exec::join::{FullJoin, FullJoinPlan, NestedLoop, NestedLoopPlan};
+use crate::exec::join::{FullJoin, FullJoinPlan, LoopKind, NestedLoop, NestedLoopPlan};
 use crate::exec::materialize::{Materialize, MaterializePlan};
-use crate::explain::{Explain, JoinMethod, NodeKind};
+use crate::exec::register::RegisterId;
+use crate::explain::{Explain, JoinMethod, NodeKind, SubplanRole};
 use crate::plan::conjunct::Conjuncts;
 use crate::plan::cost::Cost;
 use crate::plan::cte::CteUse;
 use crate::plan::input::{HashKey, Input, Source, is_listed};
-use crate::plan::join_order::{JoinPath, Step};
+use crate::plan::join_method::{Step, StepKind};
+use crate::plan::join_order::JoinPath;
+use crate::plan::select::plain_query;
+use crate::plan::semi_join::SemiJoin;
 use crate::plan::{NotShort, Planned};
 
 fn exprs(conjuncts: &Conjuncts) -> impl Iterator<Item = &Expr> + Clone {
@@ -25,42 +33,58 @@ fn exprs(conjuncts: &Conjuncts) -> impl Iterator<Item = &Expr> + Clone {
 
 /// Finds the item that provides a relation.
 fn item_of(from: &[FromItem], rel: RelId) -> Planned<&FromItem> {
-    let mut found = None;
-    from.iter().for_each(|item| {
-        item.walk(&mut |item| found = found.or(Some(item).filter(|item| item.relation() == Some(rel))))
-    });
-    found.ok_or(NotShort("a relation outside its FROM"))
+    crate::plan::from::item_of(from, rel).ok_or(NotShort("a relation outside its FROM"))
 }
 
 impl Builder<'_> {
     /// Builds the join of the items of `from` that a path has.
     pub(super) fn join(&mut self, from: &[FromItem], path: &JoinPath, may_stop: bool) -> Planned<Stream> {
         let (effects, mut joined, mut cost) = (self.effects, None, Cost::default());
-        self.filter_limits.has_volatile_condition |= !path.last.is_empty();
+        self.filter_limits.has_late_condition |= !path.last.is_empty() || self.may_join_policy(from, path);
         if !path.gate.is_empty() || path.steps.is_empty() {
             joined = Some(self.gate(&path.gate)?);
         }
         for (at, step) in path.steps.iter().enumerate() {
             let reads_ahead = self.effects == effects && at > 0 && !may_stop;
             let gate = if step.gate.is_empty() { None } else { Some(self.gate(&step.gate)?) };
-            let mut inner = self.step(from, step, may_stop)?;
+            let mut inner = match &step.semi_join {
+                Some(join) => self.semi_join_step(join, step)?,
+                None => self.step(from, step, may_stop)?,
+            };
             if let Some(gate) = gate {
-                inner = nested_loop(gate, inner, None, false, false);
+                inner = nested_loop(gate, inner, None, LoopKind::Inner, false);
             }
             cost = if at == 0 { step.cost } else { cost.joined(step.cost) };
             joined = Some(match joined {
                 None => inner,
                 Some(outer) => {
-                    let is_hashed = step.buffer.as_ref().is_some_and(|(keys, _)| !keys.is_empty());
-                    let method = if is_hashed { JoinMethod::Hash } else { JoinMethod::NestedLoop };
-                    let kind = (at > 0).then(|| NodeKind::Join(method, step.left.as_ref().map(|_| "Left")));
-                    let stream = nested_loop(outer, inner, kind, step.left.is_some(), reads_ahead);
-                    let stream = self.filter(stream, "Filter", step.left.iter().flat_map(exprs))?;
+                    let method = if step.is_hashed() { JoinMethod::Hash } else { JoinMethod::NestedLoop };
+                    let (name, kind, filter) = match &step.kind {
+                        StepKind::Inner | StepKind::Unique(_) => (None, LoopKind::Inner, None),
+                        StepKind::Left(filter) => {
+                            (Some("Left"), LoopKind::Left(inner.registers[..].into()), Some(filter))
+                        }
+                        StepKind::Semi => (Some("Semi"), LoopKind::Semi, None),
+                        StepKind::Anti => (Some("Anti"), LoopKind::Anti, None),
+                    };
+                    let title = (at > 0).then_some(NodeKind::Join(method, name));
+                    let stream = nested_loop(outer, inner, title, kind, reads_ahead);
+                    let stream = self.filter(stream, "Filter", filter.into_iter().flat_map(exprs))?;
                     self.estimated(stream, cost)
                 }
             });
         }
         self.filter(joined.ok_or(NotShort("an empty join"))?, "Filter", exprs(&path.last))
+    }
+
+    /// Returns whether a semi-join of the path may be the policy of a table in `from`.
+    fn may_join_policy(&self, from: &[FromItem], path: &JoinPath) -> bool {
+        let mut found = false;
+        if path.steps.iter().any(|step| step.semi_join.is_some()) {
+            let is_secured = |item: &FromItem| matches!(item, FromItem::Table { table, .. } if has_policies(self.planner.catalog, table));
+            from.iter().for_each(|item| item.walk(&mut |item| found |= is_secured(item)));
+        }
+        found
     }
 
     /// Builds a row without columns that exists only if the conjuncts hold.
@@ -69,35 +93,88 @@ impl Builder<'_> {
         self.filter(row, "One-Time Filter", exprs(conjuncts))
     }
 
+    fn semi_join_step(&mut self, join: &SemiJoin, step: &Step) -> Planned<Stream> {
+        // Like the result of an uncorrelated subplan, its buffer outlives the executions of an enclosing one.
+        let epoch = self.epoch.take();
+        self.filter_limits.subqueries += 1;
+        let stream = self.step(std::slice::from_ref(&join.from), step, false)?;
+        self.filter_limits.subqueries -= 1;
+        self.epoch = epoch;
+        Ok(stream)
+    }
+
     fn step(&mut self, from: &[FromItem], step: &Step, may_stop: bool) -> Planned<Stream> {
-        let Some((keys, rest)) = &step.buffer else { return self.input(from, &step.input, may_stop) };
-        let (mark, effects) = (self.mark(), self.effects);
-        let input = self.input(from, &step.input, may_stop && keys.is_empty())?;
+        let needs_one = matches!(step.kind, StepKind::Semi | StepKind::Anti);
+        let Some((hashed, micros)) = &step.switch else {
+            return Ok(self.rows_of_step(from, step, may_stop, needs_one)?.0);
+        };
+        let direct = self.input(from, &step.input, may_stop)?;
+        let (Source::Query(rel, _) | Source::Plain(rel)) = step.input.source else { return Ok(direct) };
+        let width = match item_of(from, rel)? {
+            _ if needs_one => 0,
+            FromItem::Subquery { subquery, .. } => subquery.query.columns.len(),
+            FromItem::Cte { columns, .. } => columns.len(),
+            _ => return Ok(direct),
+        };
+        let (walked, surcharge) = (self.profile.walked.len(), self.profile.analytics_surcharge);
+        let (hashed, depends) = self.rows_of_step(from, hashed, false, needs_one)?;
+        self.profile.walked.truncate(walked);
+        self.profile.analytics_surcharge = surcharge;
+        self.relations.insert(rel, direct.output());
+        let node = Adaptive::plan(AdaptivePlan {
+            direct: (direct.node, direct.registers[0]),
+            hashed: (hashed.node, hashed.registers[0]),
+            depends,
+            // An abandoned hash table must not leave a subplan unfinished that is needed again.
+            can_abandon: self.shared_subplans.statement.is_empty(),
+            width,
+            budget: (micros * UNITS_PER_MICRO) as u64,
+        });
+        Ok(Stream { node, explain: direct.explain.over(hashed.explain.in_role(SubplanRole::Fallback)), ..direct })
+    }
+
+    /// Builds the input of a step and its buffer. `needs_one` says that the join reads only the first match. Also returns
+    /// the outer registers on which the buffer depends.
+    fn rows_of_step(
+        &mut self,
+        from: &[FromItem],
+        step: &Step,
+        may_stop: bool,
+        needs_one: bool,
+    ) -> Planned<(Stream, Box<[RegisterId]>)> {
+        let mark = self.mark();
+        let mut input = self.input(from, &step.input, may_stop && !step.is_hashed())?;
+        if let StepKind::Unique(order) = &step.kind {
+            let keys: Arc<[_]> = order.iter().enumerate().map(|(at, key)| sort_column(at, key)).collect();
+            let columns = keys.iter().map(|key| (key.column, key.ty)).collect();
+            input = self.project(input, order.iter().map(|key| &key.expr))?.distinct(HASH_AGGREGATE, columns);
+            input = self.estimated(input.sort(keys, 0), step.cost);
+        }
+        let Some((keys, rest)) = &step.buffer else { return Ok((input, Box::default())) };
         let title = if keys.is_empty() { "Materialize" } else { "Hash" };
-        let (plan, explain) = self.buffer(input, keys, (mark, effects))?;
+        let (mut plan, explain) = self.buffer(input, keys, mark)?;
+        let depends = plan.depends.clone();
+        plan.needs_one = needs_one && rest.is_empty();
         let explain = Explain::new(title).with("Hash Cond", keys.iter().map(|key| &key.conjunct.expr)).over(explain);
         let stream = Stream { registers: plan.registers.to_vec(), node: Materialize::plan(plan), explain };
         let stream = self.with_subplans(stream);
         let stream = self.filter(stream, "Filter", exprs(rest))?;
-        Ok(self.estimated(stream, step.cost))
+        Ok((self.estimated(stream, step.cost), depends))
     }
 
-    /// Plans a buffer for an input that was built since a mark, when there were this many effects.
-    fn buffer(
-        &mut self,
-        input: Stream,
-        keys: &[HashKey],
-        (mark, effects): (Mark, usize),
-    ) -> Planned<(MaterializePlan, Explain)> {
+    /// Plans a buffer for an input that was built since a mark.
+    fn buffer(&mut self, input: Stream, keys: &[HashKey], mark: Mark) -> Planned<(MaterializePlan, Explain)> {
         let own = self.expressions(keys.iter().map(|key| key.sides().0))?;
         // Volatile rows are computed again for each execution of the enclosing subplan.
-        let epoch = self.epoch.filter(|_| self.effects > effects);
+        let epoch = self.epoch.filter(|_| self.mark().volatile_parts > mark.volatile_parts);
         let depends = self.outer_registers(mark).into_iter().chain(epoch).collect();
         let probe = self.expressions(keys.iter().map(|key| key.sides().1))?;
         let kinds = keys.iter().map(|key| key.kind).enumerate().collect();
         let table = self.tables.iter().map(|table| &table.target).find(|target| input.registers == [target.output]);
         let (registers, table) = (input.registers.into(), table.cloned());
-        Ok((MaterializePlan { input: input.node, registers, depends, keys: own, probe, kinds, table }, input.explain))
+        let plan =
+            MaterializePlan { input: input.node, registers, depends, keys: own, probe, kinds, needs_one: false, table };
+        Ok((plan, input.explain))
     }
 
     fn input(&mut self, from: &[FromItem], input: &Input, may_stop: bool) -> Planned<Stream> {
@@ -151,7 +228,7 @@ impl Builder<'_> {
         rest: &Conjuncts,
     ) -> Planned<Stream> {
         let left = self.join(from, &sides[0], false)?;
-        let since = (self.mark(), self.effects);
+        let since = self.mark();
         let right = self.join(from, &sides[1], false)?;
         let (right, right_explain) = self.buffer(right, keys, since)?;
         let explain = Explain::new(NodeKind::Join(JoinMethod::Hash, Some("Full")))
@@ -173,7 +250,7 @@ impl Builder<'_> {
                 let ((slot, name), output) = (self.cte_slot(*cte)?, self.new_register());
                 self.names.add_cte_scan(*rel, &name, *cte);
                 self.reads.get_mut().extend(self.ctes[slot].depends.iter().map(|register| (*register, 0)));
-                self.effects += 1;
+                (self.effects, self.cte_scans) = (self.effects + 1, self.cte_scans + 1);
                 let explain = Explain::new(NodeKind::CteScan(name));
                 return Ok(Stream { node: CteScan::plan(slot, output), explain, registers: vec![output] });
             }
@@ -244,31 +321,24 @@ pub(super) fn nested_loop(
     outer: Stream,
     inner: Stream,
     title: Option<NodeKind>,
-    is_left: bool,
+    kind: LoopKind,
     reads_ahead: bool,
 ) -> Stream {
     let explain = match title {
         Some(title) => Explain::new(title).over(outer.explain),
         None => outer.explain,
     };
-    let nullable = is_left.then(|| inner.registers[..].into());
+    let returned = if matches!(kind, LoopKind::Semi | LoopKind::Anti) { &[][..] } else { &inner.registers };
+    let registers = [&outer.registers, returned].concat();
     let read_ahead = reads_ahead.then(|| outer.registers[..].into());
-    let node = NestedLoop::plan(NestedLoopPlan { outer: outer.node, inner: inner.node, nullable, read_ahead });
-    Stream { node, explain: explain.over(inner.explain), registers: [outer.registers, inner.registers].concat() }
+    let node = NestedLoop::plan(NestedLoopPlan { outer: outer.node, inner: inner.node, kind, read_ahead });
+    Stream { node, explain: explain.over(inner.explain), registers }
 }
 
 /// Builds `SELECT * FROM item`.
 fn all_columns(item: &FromItem, rel: RelId, columns: Vec<(Arc<str>, Type)>) -> Query {
     let target = |(at, (_, ty)): (usize, &(Arc<str>, Type))| Target { expr: Expr::Column(rel, at, *ty), hidden: false };
-    let select = Select {
-        from: vec![item.clone()],
-        filter: None,
-        grouping: None,
-        having: None,
-        windows: Vec::new(),
-        targets: columns.iter().enumerate().map(target).collect(),
-        distinct: Distinct::No,
-    };
+    let targets = columns.iter().enumerate().map(target).collect();
     let columns = columns.into_iter().map(|(name, ty)| OutputColumn { name, ty, source: None });
-    Query::of(Body::Select(Box::new(select)), columns.collect())
+    plain_query(vec![item.clone()], None, targets, columns.collect())
 }

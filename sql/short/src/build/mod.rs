@@ -107,6 +107,8 @@ struct Builder<'p> {
     fetched: FxHashMap<RelId, Oid>,
     /// The number of built parts that have side effects or need the session. Rows are not read ahead through them.
     effects: usize,
+    /// The number of CTE scans among them, which return the same rows each time.
+    cte_scans: usize,
     /// The tables whose rows the statement updates or deletes.
     changed_tables: Vec<Oid>,
     may_nest: bool,
@@ -123,6 +125,8 @@ struct Builder<'p> {
 struct Mark {
     registers: usize,
     reads: usize,
+    /// The number of built parts whose rows may differ between runs.
+    volatile_parts: usize,
 }
 
 /// Plans and builds a query or a write.
@@ -202,6 +206,7 @@ impl<'p> Builder<'p> {
             tables: Vec::new(),
             fetched: FxHashMap::default(),
             effects: 0,
+            cte_scans: 0,
             changed_tables: Vec::new(),
             may_nest: false,
             sets_config: false,
@@ -230,7 +235,11 @@ impl<'p> Builder<'p> {
     }
 
     fn mark(&self) -> Mark {
-        Mark { registers: self.registers.len(), reads: self.reads.borrow().len() }
+        Mark {
+            registers: self.registers.len(),
+            reads: self.reads.borrow().len(),
+            volatile_parts: self.effects - self.cte_scans,
+        }
     }
 
     /// Returns the outer registers of what has been built since `mark`.

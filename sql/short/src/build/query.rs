@@ -24,7 +24,7 @@ use crate::plan::{NotShort, Planned};
 pub(super) const HASH_AGGREGATE: NodeKind = NodeKind::Aggregate(AggregateStrategy::Hashed, None);
 
 /// The units of work in an estimated microsecond, and those that a plan gets at least before its fallback starts.
-const UNITS_PER_MICRO: f64 = 6.0;
+pub(super) const UNITS_PER_MICRO: f64 = 6.0;
 const TURN_UNITS_MIN: u64 = 1_000;
 
 /// Returns the sort keys of ORDER BY in a row of these types.
@@ -127,7 +127,9 @@ impl Builder<'_> {
 
     fn body(&mut self, query: &Query, whole: &QueryPath) -> Planned<Stream> {
         let (stream, order) = match (&query.body, &whole.body) {
-            (Body::Select(select), BodyPath::Select(path)) => self.select(query, select, path)?,
+            (Body::Select(select), BodyPath::Select(path)) => {
+                self.select(query, path.merged.as_deref().unwrap_or(select), path)?
+            }
             (_, BodyPath::Merge(paths, order)) => {
                 let order = sort_columns(order, |column| query.columns[column].ty.id);
                 (self.merge_append(query, paths, &order)?, order)

@@ -20,8 +20,10 @@ use crate::shape::TableShape;
 pub(super) struct FilterLimits {
     /// The number of security barriers around the part that is being built.
     pub(super) barriers: usize,
-    /// Whether a condition is volatile. It may be a policy, and is tested above the join.
-    pub(super) has_volatile_condition: bool,
+    /// The number of semi-joins and subplans around it.
+    pub(super) subqueries: usize,
+    /// Whether a condition is volatile or has become a semi-join. It may be a policy, and is tested above the scans.
+    pub(super) has_late_condition: bool,
     /// Whether a table with policies is scanned. A subquery may then belong to a policy, and get its hidden rows.
     has_policies: bool,
 }
@@ -40,8 +42,8 @@ impl Builder<'_> {
     pub(super) fn filter_terms(&mut self, table: &Table, is_detached: bool) -> Option<FilterTerms> {
         let (needs_all, limits) = (has_policies(self.planner.catalog, table), &mut self.filter_limits);
         let is_forbidden = match needs_all {
-            true => is_detached || limits.has_volatile_condition,
-            false => limits.barriers > 0 || limits.has_policies && self.epoch.is_some(),
+            true => is_detached || limits.has_late_condition,
+            false => limits.barriers > 0 || limits.has_policies && limits.subqueries > 0,
         };
         limits.has_policies |= needs_all;
         (!is_forbidden).then(|| FilterTerms { needs_all, barriers: BarrierCheck::new(table.oid) })

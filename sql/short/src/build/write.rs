@@ -163,6 +163,7 @@ impl Builder<'_> {
 
     /// Starts a write with the rows of a query.
     fn draft<'s>(&mut self, (table, rel): (&'s Arc<Table>, RelId), query: &Query, rows: Rows) -> Planned<Draft<'s>> {
+        self.planner.written.set(Some(rel));
         let (input, row_query) = match rows {
             Rows::OnCore => (self.top_query(query)?, None),
             _ => (self.given_rows(), Some(query.clone())),

@@ -83,6 +83,10 @@ impl Operator for Filter {
         self.input.rewind();
     }
 
+    fn is_empty(&self) -> bool {
+        self.input.is_empty()
+    }
+
     fn lookup_key(&self, cx: &Context<'_, '_>) -> Option<(SpaceId, Vec<u8>)> {
         self.input.lookup_key(cx)
     }
@@ -158,6 +162,10 @@ impl Operator for Project {
 
     fn skip(&mut self, rows: &mut u64, cx: &mut Context<'_, '_>) -> Result<(), Stop> {
         if self.can_skip { self.input.skip(rows, cx) } else { Ok(()) }
+    }
+
+    fn lookup_key(&self, cx: &Context<'_, '_>) -> Option<(SpaceId, Vec<u8>)> {
+        self.input.lookup_key(cx)
     }
 }
 

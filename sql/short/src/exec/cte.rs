@@ -1,6 +1,6 @@
 //! Common table expressions that are not inlined. A CTE is computed on demand into a buffer that all its scans share.
 
-use cairn_sql_types::Datum;
+use cairn_sql_types::{Datum, SqlError};
 
 use super::register::{RegisterId, bytes_of, version_of};
 use super::sets::{KeyColumns, SeenRows, copy_values};
@@ -28,12 +28,25 @@ pub(crate) struct CteState {
     query: Option<Box<dyn Operator>>,
     rows: Vec<Vec<Datum>>,
     is_complete: bool,
+    /// The error that ended the query. A plan that is abandoned after an error leaves the buffer to another one.
+    failure: Option<SqlError>,
     version: u64,
     memory: Memory,
 }
 
 /// Buffers one more row of a CTE. Returns `false` at its end.
 fn pull(cte: usize, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
+    if let Some(error) = &cx.state.ctes[cte].failure {
+        return Err(error.clone().into());
+    }
+    let found = run_query(cte, cx);
+    if let Err(Stop::Error(error)) = &found {
+        cx.state.ctes[cte].failure = Some(error.clone());
+    }
+    found
+}
+
+fn run_query(cte: usize, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
     let plan = &cx.plan.ctes[cte];
     let (Some((node, output)), false) = (&plan.query, cx.state.ctes[cte].is_complete) else { return Ok(false) };
     let mut query = cx.state.ctes[cte].query.take().unwrap_or_else(|| node.start());

@@ -9,6 +9,7 @@ use cairn_sql_eval::{CallLog, Code, SubqueryKind, SubqueryResult};
 use cairn_sql_types::aggregates::stack_arrays;
 use cairn_sql_types::{Array, Datum, SqlError, SqlState};
 
+use super::memo::{Memo, MemoPlan};
 use super::register::{RegisterId, bytes_of, version_of};
 use super::{Context, Memory, Node, Operator};
 use crate::api::Stop;
@@ -39,6 +40,8 @@ pub(crate) struct Subplan {
     pub(crate) always_runs: bool,
     /// A register that changes whenever it starts, which invalidates the volatile results buffered inside it.
     pub(crate) epoch: RegisterId,
+    /// Set if its result depends only on the values of these columns.
+    pub(crate) memo: Option<MemoPlan>,
 }
 
 /// The state of a subplan in one execution.
@@ -49,6 +52,9 @@ pub(crate) struct SubplanState {
     rows: Vec<Vec<Datum>>,
     /// The version of the outer registers when it last started.
     version: u64,
+    /// The execution's work when it last started.
+    work: u64,
+    memo: Option<Box<Memo>>,
     memory: Memory,
 }
 
@@ -148,8 +154,7 @@ impl Evaluator {
                 self.is_started = false;
                 return Ok(value);
             };
-            start_subplan(sub, cx);
-            self.running = Some(sub);
+            self.running = start_subplan(sub, cx)?.then_some(sub);
         }
     }
 }
@@ -162,23 +167,39 @@ fn expire(sub: usize, cx: &mut Context<'_, '_>) {
     }
 }
 
-fn start_subplan(sub: usize, cx: &mut Context<'_, '_>) {
+/// Starts a subplan. Returns `false` if it need not run, because its result for these outer values is known.
+fn start_subplan(sub: usize, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
     let plan = &cx.plan.subplans[sub];
+    cx.state.subplans[sub].version = version_of(&cx.state.registers, &plan.depends);
+    if let (Some(columns), Some(mut memo)) = (&plan.memo, cx.state.subplans[sub].memo.take()) {
+        let known = memo.find(columns, &cx.frame())?;
+        cx.state.subplans[sub].memo = Some(memo);
+        if known.is_some() {
+            cx.state.results.set(sub, known);
+            return Ok(false);
+        }
+    }
     cx.state.registers[plan.epoch].clear();
     let state = &mut cx.state.subplans[sub];
-    state.version = version_of(&cx.state.registers, &plan.depends);
+    state.work = cx.work.done();
     state.memory.release();
     let operator = state.operator.get_or_insert_with(|| plan.node.start());
     operator.rewind();
     if plan.kind == SubqueryKind::Exists {
         operator.set_bound(1);
     }
+    Ok(true)
 }
 
 /// Runs a started subplan to its end and stores its result.
 fn run_subplan(sub: usize, cx: &mut Context<'_, '_>) -> Result<(), Stop> {
     let (plan, mut state) = (&cx.plan.subplans[sub], std::mem::take(&mut cx.state.subplans[sub]));
-    let result = state.collect(plan, cx);
+    let result = state.collect(plan, cx).and_then(|result| {
+        if let Some(columns) = &plan.memo {
+            state.memo.get_or_insert_default().store(columns, &cx.frame(), &result, cx.work.done() - state.work)?;
+        }
+        Ok(result)
+    });
     cx.state.subplans[sub] = state;
     cx.state.results.set(sub, Some(result?));
     Ok(())

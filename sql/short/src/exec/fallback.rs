@@ -3,8 +3,8 @@
 //! It has two plans for one query. The first runs alone until it has exceeded its estimate. Then both take turns of
 //! doubling length, and the one that finishes first supplies the result. The last winner gets longer turns.
 //!
-//! Rows are withheld until the winner is known, so the consumer sees the rows of only one plan. The plans share no
-//! state and have no effects, so the loser is simply dropped.
+//! Rows are withheld until the winner is known, so the consumer sees the rows of only one plan. The plans share
+//! only the buffers of CTEs and have no effects, so the loser is simply dropped.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -136,7 +136,7 @@ impl Fallback {
 }
 
 /// Returns whether this is a cardinality violation, a data exception or a lack of memory.
-fn depends_on_plan(state: SqlState) -> bool {
+pub(super) fn depends_on_plan(state: SqlState) -> bool {
     matches!(state.0, [b'2', b'1' | b'2', ..]) || state == SqlState::OUT_OF_MEMORY
 }
 

@@ -76,6 +76,10 @@ impl Operator for Instrument {
         self.input.set_bound(rows);
     }
 
+    fn is_empty(&self) -> bool {
+        self.input.is_empty()
+    }
+
     fn lookup_key(&self, cx: &Context<'_, '_>) -> Option<(SpaceId, Vec<u8>)> {
         self.input.lookup_key(cx)
     }

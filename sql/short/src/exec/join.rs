@@ -17,13 +17,24 @@ use crate::api::Stop;
 pub(crate) struct NestedLoopPlan {
     pub(crate) outer: Node,
     pub(crate) inner: Node,
-    /// For a left join, the inner registers, which are cleared for an outer row without a match.
-    pub(crate) nullable: Option<Box<[RegisterId]>>,
+    pub(crate) kind: LoopKind,
     /// The outer registers, if the outer side has no side effects and may be read ahead.
     pub(crate) read_ahead: Option<Box<[RegisterId]>>,
 }
 
-/// An inner or left join.
+/// The rows that a [`NestedLoop`] returns.
+pub(crate) enum LoopKind {
+    /// Each match.
+    Inner,
+    /// Also each outer row without a match, for which these inner registers are cleared.
+    Left(Box<[RegisterId]>),
+    /// Each outer row that has a match.
+    Semi,
+    /// Each outer row that has none.
+    Anti,
+}
+
+/// Any join but a full one.
 pub(crate) struct NestedLoop {
     plan: Arc<NestedLoopPlan>,
     outer: Box<dyn Operator>,
@@ -95,29 +106,35 @@ impl NestedLoop {
 
 impl Operator for NestedLoop {
     fn next(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
+        let needs_one = matches!(self.plan.kind, LoopKind::Semi | LoopKind::Anti);
         loop {
             if self.matched.is_none() {
                 if !self.next_outer(cx)? {
                     return Ok(false);
                 }
                 self.inner.rewind();
-                if let Some(rows) = self.bound.take() {
+                if let Some(rows) = if needs_one { Some(1) } else { self.bound.take() } {
                     self.inner.set_bound(rows);
                 }
                 self.matched = Some(false);
             }
-            match self.inner.next(cx) {
-                Ok(true) => {
-                    self.matched = Some(true);
-                    return Ok(true);
-                }
-                Ok(false) => {}
+            let found = match self.inner.next(cx) {
+                Ok(found) => found,
                 Err(Stop::Fetch(task)) => return Err(self.prefetch(task, cx)),
                 Err(stop) => return Err(stop),
-            }
-            if let (Some(false), Some(nullable)) = (self.matched.take(), &self.plan.nullable) {
-                clear_all(nullable, cx);
+            };
+            if found && !needs_one {
+                self.matched = Some(true);
                 return Ok(true);
+            }
+            match (&self.plan.kind, found, self.matched.take()) {
+                (LoopKind::Semi, true, _) | (LoopKind::Anti, false, _) => return Ok(true),
+                (LoopKind::Left(nullable), _, Some(false)) => {
+                    clear_all(nullable, cx);
+                    return Ok(true);
+                }
+                (LoopKind::Inner | LoopKind::Semi, false, Some(false)) if self.inner.is_empty() => return Ok(false),
+                _ => {}
             }
         }
     }

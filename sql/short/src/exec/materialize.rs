@@ -25,6 +25,8 @@ pub(crate) struct MaterializePlan {
     pub(crate) probe: Expressions,
     /// The position of each key among those expressions, and the type by which it is hashed.
     pub(crate) kinds: KeyColumns,
+    /// Whether the consumer reads only the first row that has the keys, so that no other is buffered.
+    pub(crate) needs_one: bool,
     /// The table, if a row is one row of a table.
     pub(crate) table: Option<Arc<ScanTarget>>,
 }
@@ -197,14 +199,20 @@ impl Materialize {
         let position = self.rows.len();
         if !self.plan.kinds.is_empty() {
             let key = self.keys.values(cx)?;
+            let keys = self.chains.len();
             // NULL equals nothing. No key in the table has one, so a lookup needs no such test.
             if !key.iter().any(Datum::is_null) {
                 match self.chains.get_mut(self.distinct.find_or_insert(&self.plan.kinds, key)) {
+                    Some(_) if self.plan.needs_one => {}
                     Some((_, last)) => self.links[std::mem::replace(last, position)].next = position,
                     None => self.chains.push((position, position)),
                 }
             }
             key.clear();
+            if self.plan.needs_one && self.chains.len() == keys {
+                self.has_row = false;
+                return Ok(true);
+            }
         }
         self.has_row = false;
         let row = SavedRow::of(&cx.state.registers, &self.plan.registers);
@@ -251,5 +259,9 @@ impl Operator for Materialize {
 
     fn rewind(&mut self) {
         self.next = None;
+    }
+
+    fn is_empty(&self) -> bool {
+        self.is_complete && self.rows.is_empty()
     }
 }

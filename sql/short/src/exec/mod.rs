@@ -7,6 +7,7 @@
 //! keeps its input row until it has finished with it, and evaluates expressions only through an
 //! [`Evaluator`](evaluator::Evaluator).
 
+pub(crate) mod adaptive;
 pub(crate) mod aggregate;
 pub(crate) mod basic;
 pub(crate) mod cte;
@@ -20,6 +21,7 @@ pub(crate) mod join;
 mod key_table;
 pub(crate) mod lock;
 pub(crate) mod materialize;
+pub(crate) mod memo;
 pub(crate) mod merge;
 pub(crate) mod partitions;
 pub(crate) mod read_ahead;
@@ -57,6 +59,11 @@ pub(crate) trait Operator {
     /// Passes over at most `rows` rows without producing them, if it can, and subtracts their number from `rows`.
     fn skip(&mut self, _rows: &mut u64, _cx: &mut Context<'_, '_>) -> Result<(), Stop> {
         Ok(())
+    }
+
+    /// Returns whether it is known to have no row for any outer row of the join whose inner side it is.
+    fn is_empty(&self) -> bool {
+        false
     }
 
     /// Returns the key that the operator would read first for the current outer values, if it is a single lookup.

@@ -2,8 +2,8 @@
 
 use std::rc::Rc;
 
-use cairn_sql_binder::tree::{Body, Distinct, Expr, OutputColumn, Query, RelId, Subquery, Target};
-use cairn_sql_types::comparison::{Comparison, comparable};
+use cairn_sql_binder::tree::{Expr, RelId, Subquery};
+use cairn_sql_types::comparison::Comparison;
 use cairn_sql_types::kernel::Volatility;
 use cairn_sql_types::members::Members;
 use cairn_sql_types::{Datum, Type, TypeId, operators};
@@ -12,8 +12,8 @@ use super::assumptions::Subject;
 use super::cost::{Cost, EXPRESSION, ROUTINE, TEXT_PARSING, UNKNOWN_ROWS};
 use super::{Planned, Planner};
 
-/// The maximum number of equalities from which others are derived. The work is quadratic in it.
-const EQUALITIES_MAX: usize = 24;
+/// The maximum number of comparisons from which others are derived. The work is quadratic in it.
+const COMPARISONS_MAX: usize = 24;
 
 /// A list of conjuncts, which alternative plans share.
 pub(crate) type Conjuncts = Vec<Rc<Conjunct>>;
@@ -92,11 +92,14 @@ impl Planner<'_> {
     /// Adds implied conjuncts that give the join search more ways to reach a table by an index.
     pub(super) fn add_implied(&self, conjuncts: &mut Conjuncts) -> Planned<()> {
         let steady = conjuncts.iter().filter(|conjunct| !conjunct.is_volatile).map(|conjunct| &conjunct.expr);
-        let mut implied = transitive_equalities(steady.clone());
-        implied.extend(steady.clone().flat_map(restrictions_of_or));
-        implied.extend(steady.filter_map(semi_join_keys));
+        let (mut implied, bounds) = (transitive_equalities(steady.clone()), tightest_bounds(steady.clone()));
+        implied.extend(steady.flat_map(restrictions_of_or));
         for expr in implied {
             conjuncts.push(self.conjunct(expr, true)?);
+        }
+        // An index scan takes the first bound on each side.
+        for expr in bounds {
+            conjuncts.insert(0, self.conjunct(expr, true)?);
         }
         self.add_datetime_bounds(conjuncts)
     }
@@ -164,7 +167,7 @@ fn transitive_equalities<'e>(conjuncts: impl Iterator<Item = &'e Expr>) -> Vec<E
     };
     let is_usable =
         |[a, b]: &[&Expr; 2]| Members::kind(a.ty().id, b.ty().id).is_some() && [*a, *b].iter().all(is_simple);
-    let known: Vec<[&Expr; 2]> = conjuncts.filter_map(equality).filter(is_usable).take(EQUALITIES_MAX).collect();
+    let known: Vec<[&Expr; 2]> = conjuncts.filter_map(equality).filter(is_usable).take(COMPARISONS_MAX).collect();
     let mut classes: Vec<Vec<&Expr>> = Vec::new();
     for pair in &known {
         let has = |class: &[&Expr], side: &Expr| class.iter().any(|member| member.is_same(side));
@@ -185,6 +188,30 @@ fn transitive_equalities<'e>(conjuncts: impl Iterator<Item = &'e Expr>) -> Vec<E
     derived
 }
 
+/// Derives `x >= GREATEST(a, b)` from `x >= a` and `x > b`, and likewise for upper bounds.
+fn tightest_bounds<'e>(conjuncts: impl Iterator<Item = &'e Expr>) -> Vec<Expr> {
+    let bound = |conjunct: &'e Expr| {
+        let Expr::Call { function, args, .. } = conjunct else { return None };
+        let [column @ Expr::Column(..), value] = args.as_slice() else { return None };
+        let comparison = Comparison::of(function).filter(|own| *own != Comparison::Equal)?;
+        let is_lower = matches!(comparison, Comparison::Greater | Comparison::GreaterEqual);
+        let is_strict = matches!(comparison, Comparison::Greater | Comparison::Less);
+        (is_movable(value) && relations(value).is_empty()).then_some((column, is_lower, is_strict, *function, value))
+    };
+    let (mut bounds, mut derived): (Vec<_>, _) =
+        (conjuncts.filter_map(bound).take(COMPARISONS_MAX).collect(), Vec::new());
+    while let Some(&(column, greatest, _, _, value)) = bounds.first() {
+        let ty = Type::plain(value.ty().id);
+        let same = bounds.extract_if(.., |own| own.0.is_same(column) && own.1 == greatest && own.4.ty().id == ty.id);
+        let same: Vec<_> = same.collect();
+        if let (Some(&(.., function, _)), true) = (same.iter().min_by_key(|own| own.2), same.len() > 1) {
+            let extreme = Expr::Extreme { greatest, args: same.iter().map(|own| own.4.clone()).collect(), ty };
+            derived.push(Expr::Call { function, args: vec![column.clone(), extreme], ty: Type::plain(TypeId::BOOL) });
+        }
+    }
+    derived
+}
+
 /// Derives `a.x = 1 OR a.x = 2` from `(a.x = 1 AND b.y = 3) OR (a.x = 2 AND b.y = 4)`, and likewise for `b`.
 fn restrictions_of_or(expr: &Expr) -> Vec<Expr> {
     let (Expr::Or(arms), all @ [_, _, ..]) = (expr, &relations(expr)[..]) else { return Vec::new() };
@@ -196,34 +223,4 @@ fn restrictions_of_or(expr: &Expr) -> Vec<Expr> {
         .filter_map(|rel| arms.iter().map(|arm| restriction(arm, *rel)).collect::<Option<_>>())
         .map(Expr::Or)
         .collect()
-}
-
-/// Derives `a.x = ANY (ARRAY(SELECT b.y FROM b WHERE ...))` from `EXISTS (SELECT FROM b WHERE b.y = a.x AND ...)`, so
-/// that a selective subquery can drive the scan of `a`.
-fn semi_join_keys(expr: &Expr) -> Option<Expr> {
-    let Expr::Exists { subquery, negated: false } = expr else { return None };
-    let (query, [(outer, ..)]) = (&subquery.query, subquery.outer.as_slice()) else { return None };
-    let Body::Select(select) = &query.body else { return None };
-    let is_plain =
-        select.grouping.is_none() && query.limit.is_none() && query.offset.is_none() && query.locking.is_empty();
-    let mut rest = select.filter.as_ref().filter(|_| is_plain)?.conjuncts();
-    let link = rest.remove(rest.iter().position(|conjunct| relations(conjunct).contains(outer))?);
-    let [left, right] = equality(link)?;
-    let (own, key) = if relations(left) == [*outer] { (left, right) } else { (right, left) };
-    let (ty, array) = (key.ty(), key.ty().id.array().filter(|_| !key.ty().id.nests())?);
-    let filter = rest.into_iter().cloned().reduce(|all, next| Expr::And(vec![all, next]))?;
-    let mut select = select.clone();
-    (select.filter, select.distinct) = (Some(filter), Distinct::No);
-    (select.targets, select.windows) = (vec![Target { expr: key.clone(), hidden: false }], Vec::new());
-    let columns = vec![OutputColumn { name: "key".into(), ty, source: None }];
-    let query = Query { with: query.with.clone(), ..Query::of(Body::Select(select), columns) };
-    let mut is_unsafe = query.any_expr(&mut |part| {
-        is_volatile_call(part) || part.needs_core() || matches!(part, Expr::Column(rel, ..) if rel == outer)
-    });
-    super::for_each_item(&query, &mut |item| is_unsafe |= item.outer_columns().iter().any(|(rel, ..)| rel == outer));
-    if is_unsafe || !is_movable(own) || !comparable(own.ty().id, ty.id) {
-        return None;
-    }
-    let array = Expr::ArraySubquery(Box::new(Subquery { query, outer: Vec::new() }), Type::plain(array));
-    Some(Expr::Quantified { array: Box::new(array), test: Box::new(equal(own, &Expr::Element(ty))?), all: false })
 }

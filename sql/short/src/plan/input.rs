@@ -202,25 +202,10 @@ impl Planner<'_> {
             unsampled,
             ..AccessPlanner::new(&shape, rel, &statistics)
         };
-        // An implied subquery must earn its cost, so the paths without it are considered too.
-        let is_optional = |conjunct: &Rc<Conjunct>| conjunct.is_implied && conjunct.cost.once > 0.0;
-        let required: Conjuncts = conjuncts.iter().filter(|conjunct| !is_optional(conjunct)).cloned().collect();
-        let lists = [&required[..], conjuncts];
-        let mut inputs = Vec::new();
-        for list in &lists[..1 + usize::from(required.len() < conjuncts.len())] {
-            let (exprs, set_sizes): (Vec<_>, Vec<_>) = list.iter().map(|own| (&own.expr, own.cost.rows)).unzip();
-            let given = Restrictions { conjuncts: &exprs, set_sizes: &set_sizes };
-            for access in planner.paths(given, order) {
-                inputs.push(Rc::new(table_input((rel, &shape), access, (*list, given), &planner)));
-            }
-        }
-        let first_optional = inputs
-            .iter()
-            .position(|input| matches!(&input.source, Source::Table(.., used) if used.iter().any(is_optional)));
-        if let Some(at) = first_optional.filter(|at| inputs[*at].cost.per_loop(1.0) < inputs[0].cost.per_loop(1.0)) {
-            inputs.swap(0, at);
-        }
-        inputs
+        let (exprs, set_sizes): (Vec<_>, Vec<_>) = conjuncts.iter().map(|own| (&own.expr, own.cost.rows)).unzip();
+        let given = Restrictions { conjuncts: &exprs, set_sizes: &set_sizes };
+        let input = |access| Rc::new(table_input((rel, &shape), access, (conjuncts, given), &planner));
+        planner.paths(given, order).into_iter().map(input).collect()
     }
 
     /// Plans a subquery with the conjuncts pushed into it.

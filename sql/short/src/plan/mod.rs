@@ -8,14 +8,17 @@ mod assumptions;
 pub(crate) mod conjunct;
 pub(crate) mod cost;
 pub(crate) mod cte;
-mod from;
+pub(crate) mod from;
 pub(crate) mod input;
+pub(crate) mod join_method;
 pub(crate) mod join_order;
 pub(crate) mod partitions;
+mod pull_up;
 pub(crate) mod query;
 pub(crate) mod references;
 pub(crate) mod select;
 mod selectivity;
+pub(crate) mod semi_join;
 mod single_row;
 pub(crate) mod system;
 mod terms;
@@ -28,7 +31,7 @@ use std::sync::Arc;
 use cairn_base::SpaceId;
 use cairn_sql_binder::plan_tree::Estimate;
 use cairn_sql_binder::remote::TableRows;
-use cairn_sql_binder::tree::{Body, CteId, Expr, FromItem, Insert, OutputColumn, Query, RelId, Statement};
+use cairn_sql_binder::tree::{Body, Cte, CteId, Expr, FromItem, Insert, OutputColumn, Query, RelId, Statement};
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::schema::{Oid, Table};
 use cairn_sql_types::Datum;
@@ -55,6 +58,10 @@ const LEVELS_MAX: usize = 40_000;
 
 /// The nesting up to which a query gets a fallback. Each such level plans its subqueries once more.
 const FALLBACK_DEPTH_MAX: usize = 8;
+
+/// The nesting, and the number of planned queries and joins, up to which a subquery gets two plans.
+const TWO_PLANS_DEPTH_MAX: usize = 10;
+const TWO_PLANS_LEVELS_MAX: usize = 4_000;
 
 /// The total rows of completely scanned tables up to which they count as small.
 const WALKED_MAX: u64 = 10_000;
@@ -258,6 +265,8 @@ pub(crate) struct Planner<'a> {
     pub(crate) is_measured: bool,
     /// In an interleaved plan, the rows of the remote tables that it updates or deletes from.
     pub(crate) fetched_targets: Option<&'a TableRows>,
+    /// The relation whose rows the current write finds.
+    pub(crate) written: Cell<Option<RelId>>,
     source: Option<&'a dyn Statistics>,
     assumptions: Assumptions<'a>,
     /// Whether parts of the statement may run twice, or be abandoned.
@@ -267,6 +276,8 @@ pub(crate) struct Planner<'a> {
     ctes: RefCell<FxHashMap<CteId, cte::CteUse>>,
     depth: Cell<usize>,
     levels: Cell<usize>,
+    /// The number of relations that have been created for semi-joins.
+    semi_joins: Cell<u32>,
 }
 
 /// One level of the planner's recursion.
@@ -286,6 +297,8 @@ impl<'a> Planner<'a> {
             options,
             is_measured: false,
             fetched_targets: None,
+            written: Cell::new(None),
+            semi_joins: Cell::new(0),
             source: None,
             assumptions,
             is_repeatable: false,
@@ -308,6 +321,11 @@ impl<'a> Planner<'a> {
         self.is_repeatable
             && self.depth.get() <= FALLBACK_DEPTH_MAX
             && self.statistics.borrow().iter().any(|(_, own)| own.row_count() >= access::LARGE_TABLE_ROWS)
+    }
+
+    /// Returns whether a subquery may be planned both with and without its join keys. Nested, that takes exponential time.
+    fn can_plan_twice(&self) -> bool {
+        self.depth.get() <= TWO_PLANS_DEPTH_MAX && self.levels.get() <= TWO_PLANS_LEVELS_MAX
     }
 
     fn statement(mut self, statement: &Statement) -> Planned<ShortPlan> {
@@ -381,15 +399,21 @@ impl<'a> Planner<'a> {
     }
 }
 
-/// Returns whether a query has no effects, no shared buffers and no rows that the session supplies.
+/// Returns whether a query has no effects and no rows that the session supplies.
 fn is_repeatable(query: &Query) -> bool {
     let mut is_plain = !query
         .any_expr(&mut |part| is_volatile_call(part) || part.needs_core() || part.needs_query() && !part.is_subquery());
-    query.for_each_query(&mut |inner| is_plain &= inner.locking.is_empty() && inner.with.iter().all(cte::is_inlined));
+    query.for_each_query(&mut |inner| is_plain &= inner.locking.is_empty() && !inner.with.iter().any(Cte::is_stage));
+    is_plain && !has_supplied_rows(query)
+}
+
+/// Returns whether a query reads rows that the session supplies.
+fn has_supplied_rows(query: &Query) -> bool {
+    let mut found = false;
     for_each_item(query, &mut |item| {
-        is_plain &= !matches!(item, FromItem::System { .. } | FromItem::Sequence { .. } | FromItem::File { .. });
+        found |= matches!(item, FromItem::System { .. } | FromItem::Sequence { .. } | FromItem::File { .. });
     });
-    is_plain
+    found
 }
 
 /// Calls `visit` for each FROM item of a query and of the queries nested in it.

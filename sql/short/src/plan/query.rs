@@ -1,7 +1,7 @@
 //! Planning of one query level.
 //!
-//! A subquery in FROM is not merged into its parent. Instead the parent passes down a [`Demand`]: its conditions on the
-//! subquery's columns, the columns that it reads, and the order and number of rows that it wants. A condition may read
+//! A subquery in FROM that is not [merged into its parent](super::pull_up) gets a [`Demand`]: the parent's conditions on
+//! its columns, the columns that the parent reads, and the order and number of rows that it wants. A condition may read
 //! the parent's other relations, so a view or a grouped subquery can be the inner side of an index join.
 
 use std::sync::Arc;

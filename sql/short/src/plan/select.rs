@@ -1,6 +1,8 @@
 //! Planning of SELECT: which conditions go below grouping and windows, which targets are computed, and which order the
 //! join should provide.
 
+use std::rc::Rc;
+
 use cairn_sql_binder::tree::{
     AggregateCall, Body, Distinct, Expr, ExprSort, FromItem, Grouping, OutputColumn, Query, RelId, Select, Subquery,
     Target, WindowCall,
@@ -9,6 +11,7 @@ use cairn_sql_types::{Datum, Type, TypeId};
 
 use super::conjunct::{is_movable, is_volatile_call};
 use super::cost::{BUFFER, Cost, EXPRESSION};
+use super::from::item_of;
 use super::input::result_rows;
 use super::join_order::{Goal, JoinPath};
 use super::query::{BodyPath, Demand, Fallback, QueryPath};
@@ -19,6 +22,8 @@ const GROUP_ROWS: f64 = 10.0;
 
 /// The decisions for a SELECT.
 pub(crate) struct SelectPath {
+    /// The SELECT to build, if subqueries have been merged into the written one.
+    pub(crate) merged: Option<Rc<Select>>,
     pub(crate) join: JoinPath,
     /// For `min` and `max` that indexes provide, one subquery for each. They replace the join and the aggregation.
     pub(crate) extremes: Option<Vec<Expr>>,
@@ -36,6 +41,8 @@ pub(crate) struct SelectPath {
 
 impl Planner<'_> {
     pub(super) fn select(&self, select: &Select, demand: &Demand) -> Planned<QueryPath> {
+        let merged = self.pull_up(select).map(Rc::new);
+        let select = merged.as_deref().unwrap_or(select);
         let targets = needed_targets(select, demand);
         let (mut pushed, mut withheld) = (Vec::new(), Vec::new());
         for condition in &demand.conditions {
@@ -57,8 +64,9 @@ impl Planner<'_> {
         let columns = columns_read(select, &targets, &pushed);
         let goal = Goal { order: &order, limit, loops: demand.loops, columns: &columns };
         let mut join = self.join(&select.from, self.conjuncts(select.filter.iter().chain(&pushed))?, &goal)?;
-        let finish =
-            |join: JoinPath, targets: Vec<Expr>| self.above_join(select, join, targets, (&wanted, &group_keys), &goal);
+        let finish = |join: JoinPath, targets: Vec<Expr>| {
+            self.above_join((select, &merged), join, targets, (&wanted, &group_keys), &goal)
+        };
         let second = join.runner_up.take().map(|second| finish(*second, targets.clone())).transpose()?;
         let path = finish(join, targets)?;
         let uses_join = matches!(&path.body, BodyPath::Select(own) if own.extremes.is_none());
@@ -70,7 +78,7 @@ impl Planner<'_> {
     /// Plans the steps above a join. `wanted` is the consumer's order, and `group_keys` come from [`join_order`].
     fn above_join(
         &self,
-        select: &Select,
+        (select, merged): (&Select, &Option<Rc<Select>>),
         join: JoinPath,
         targets: Vec<Expr>,
         (wanted, group_keys): (&[ExprSort], &[usize]),
@@ -100,8 +108,16 @@ impl Planner<'_> {
             }
         }
         let may_stop = goal.limit.is_some() && (goal.order.is_empty() || join.sorted > 0);
-        let body =
-            BodyPath::Select(Box::new(SelectPath { join, extremes, sorted_keys, targets, sorted, may_stop, grouped }));
+        let body = BodyPath::Select(Box::new(SelectPath {
+            merged: merged.clone(),
+            join,
+            extremes,
+            sorted_keys,
+            targets,
+            sorted,
+            may_stop,
+            grouped,
+        }));
         Ok(QueryPath { sorted, is_single, ..QueryPath::new(body, cost) })
     }
 
@@ -122,17 +138,16 @@ impl Planner<'_> {
 
     /// Estimates the fraction of `rows` that differ in these expressions, if all are sampled columns.
     fn distinct_fraction(&self, select: &Select, exprs: &[Expr], rows: f64) -> Option<f64> {
-        let distinct = |expr: &Expr| {
-            let Expr::Column(rel, column, _) = expr else { return None };
-            let mut found = None;
-            for item in &select.from {
-                item.walk(&mut |item| found = found.or(Some(item).filter(|item| item.relation() == Some(*rel))));
-            }
-            let Some(FromItem::Table { table, .. }) = found else { return None };
-            let statistics = (!table.is_append_relation()).then(|| self.statistics(table))?;
-            Some(statistics.sample.as_ref()?.column(table, *column)?.distinct())
-        };
+        let distinct = |expr: &Expr| self.distinct_values(&select.from, expr);
         Some((exprs.iter().map(distinct).product::<Option<f64>>()? / rows.max(1.0)).min(1.0))
+    }
+
+    /// Estimates the number of values of an expression, if it is a sampled column of a table in `from`.
+    pub(super) fn distinct_values(&self, from: &[FromItem], expr: &Expr) -> Option<f64> {
+        let Expr::Column(rel, column, _) = expr else { return None };
+        let FromItem::Table { table, .. } = item_of(from, *rel)? else { return None };
+        let statistics = (!table.is_append_relation()).then(|| self.statistics(table))?;
+        Some(statistics.sample.as_ref()?.column(table, *column)?.distinct())
     }
 
     /// Adds the windows, the select list and DISTINCT.
@@ -234,6 +249,18 @@ fn join_order(select: &Select, wanted: &[ExprSort]) -> (Vec<ExprSort>, Vec<usize
     wanted.iter().map_while(group_key).unzip()
 }
 
+/// Builds `SELECT targets FROM from WHERE filter`.
+pub(crate) fn plain_query(
+    from: Vec<FromItem>,
+    filter: Option<Expr>,
+    targets: Vec<Target>,
+    columns: Vec<OutputColumn>,
+) -> Query {
+    let select =
+        Select { from, filter, grouping: None, having: None, windows: Vec::new(), targets, distinct: Distinct::No };
+    Query::of(Body::Select(Box::new(select)), columns)
+}
+
 /// Returns the order in which a window reads its rows.
 pub(crate) fn window_order(call: &WindowCall) -> Vec<ExprSort> {
     let ascending = |expr: &Expr| ExprSort { expr: expr.clone(), descending: false, nulls_first: false };
@@ -255,20 +282,11 @@ fn extremes(select: &Select) -> Option<Vec<Expr>> {
         let not_null = Expr::IsNull { arg: Box::new(arg.clone()), negated: true };
         let filter = Expr::And(select.filter.iter().cloned().chain([not_null]).collect());
         let outer = filter.columns().into_iter().filter(|(of, ..)| of != rel).collect();
-        let body = Select {
-            from: select.from.clone(),
-            filter: Some(filter),
-            grouping: None,
-            having: None,
-            windows: Vec::new(),
-            targets: vec![Target { expr: arg.clone(), hidden: false }],
-            distinct: Distinct::No,
-        };
         let columns = vec![OutputColumn { name: call.aggregate.name.into(), ty: call.ty, source: None }];
         let query = Query {
             order_by: vec![cairn_sql_binder::tree::SortKey { target: 0, descending, nulls_first: descending }],
             limit: Some(Expr::Const(Datum::Int8(1), Type::plain(TypeId::INT8))),
-            ..Query::of(Body::Select(Box::new(body)), columns)
+            ..plain_query(select.from.clone(), Some(filter), vec![Target { expr: arg.clone(), hidden: false }], columns)
         };
         Some(Expr::Scalar(Box::new(Subquery { query, outer }), call.ty))
     };
