@@ -215,7 +215,7 @@ api:
 fmt:
 	cargo fmt --all --check
 
-TYPED_SCRIPTS := scripts/async-copies scripts/postgres-suite
+TYPED_SCRIPTS := scripts/async-copies scripts/postgres-suite scripts/slow-queries
 
 ruff:
 	@scripts/install-tools api

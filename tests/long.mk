@@ -22,6 +22,7 @@ help::
 	@echo "  compare [QUERIES=200000]      compare random queries with an installed PostgreSQL 15; SPREAD_QUERIES=20000 run sharded"
 	@echo "  corpus                        run the whole SQL corpus in every mode, and more random queries"
 	@echo "  postgres-suite SOURCE=DIR     compare with PostgreSQL 15 on the regression files of its source tree"
+	@echo "  slow-queries [OPTIONS=...]    rank generated queries by their CPU time over that of the PostgreSQL in PG_BIN"
 	@echo "  clients                       test ORMs, migration tools, dbt and PgBouncer against the server"
 	@echo "  cql                           test Cassandra's drivers through failovers, 100,000 statements and 100 kills"
 	@echo "  upgrade                       build the two earlier releases, and upgrade clusters from them under load"
@@ -146,6 +147,10 @@ postgres-suite: server
 	test -e $(RECORDING)/complete || scripts/with-postgres scripts/postgres-suite $(SOURCE) $(RECORDING) record
 	@touch $(RECORDING)/complete
 	CAIRN_TSEARCH_DATA=/usr/share/postgresql/15/tsearch_data scripts/postgres-suite $(SOURCE) $(RECORDING) compare $(LONG_CAIRN)
+
+.PHONY: slow-queries
+slow-queries: server
+	scripts/with-postgres scripts/slow-queries $(LONG_CAIRN) $(OPTIONS)
 
 # The first run installs the clients' packages, which takes a few minutes.
 clients: server
