@@ -67,6 +67,5 @@ select 1::float(0);
 select float8(1), float4(2.5), int4(2.7), int8(3.2::float8), int2(1.5);
 select trunc(1234.5678::float8), round(1234.5678::float4);
 select 1e5, 1.5e-3, 1E+2, .5, 5., 1e0;
--- refused
-select random() between 0 and 1, setseed(0.5);
+select random() between 0 and 1;
 select 12345678901234567890::float8, 1.7976931348623157e308::float8, 4.9e-324::float8, 2.2250738585072014e-308::float8;

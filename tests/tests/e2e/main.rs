@@ -134,6 +134,7 @@ mod query_memory;
 mod quotas;
 mod random_ddl;
 mod random_queries;
+mod random_seed;
 mod read_csv;
 mod read_json;
 mod read_parquet;

@@ -187,7 +187,8 @@ impl Run<'_> {
             return Limits::default();
         }
         let (decoded, is_reader) = (backend.settings.decoded(), backend.repeats_failures());
-        let can_escalate = HAS_THREADS && self.can_escalate && decoded.executor != Executor::Short;
+        let can_escalate =
+            HAS_THREADS && self.can_escalate && super::routing::executor_for(backend, self.prepared) != Executor::Short;
         let bytes_max = if can_escalate { Limits::default().memory_bytes_max } else { CORE_ONLY_BYTES_MAX };
         Limits {
             rows_visited_max: can_escalate.then(|| routing::budget(self.plan)),

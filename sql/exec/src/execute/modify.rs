@@ -132,7 +132,7 @@ pub fn choose_write_plan_for(
     if !HAS_THREADS || !plan.can_split() || plan.row_query().is_some() {
         return Ok((plan, false));
     }
-    let executor = backend.settings.decoded().executor;
+    let executor = routing::executor_for(backend, prepared);
     if executor == Executor::Short || !*prepared.can_split_write.get_or_init(|| can_split_write(backend, prepared)) {
         return Ok((plan, false));
     }

@@ -46,6 +46,16 @@ pub enum Route {
     Analytics,
 }
 
+/// Returns `cairn.executor`, unless the statement may draw seeded random values, which only one thread draws in a
+/// repeatable order.
+#[inline]
+pub(crate) fn executor_for(backend: &Backend, prepared: &Prepared) -> Executor {
+    match backend.side_effects.has_random_seed() && prepared.bound.as_ref().is_some_and(|bound| bound.flags.volatile) {
+        true => Executor::Short,
+        false => backend.settings.decoded().executor,
+    }
+}
+
 /// Chooses the executor for a query.
 pub fn choose_executor(backend: &mut Backend, prepared: &Prepared) -> Result<Route, SqlError> {
     choose_executor_for(backend, prepared, None)
@@ -58,7 +68,7 @@ pub fn choose_executor_for(
     prepared: &Prepared,
     params: Option<&[Datum]>,
 ) -> Result<Route, SqlError> {
-    let executor = backend.settings.decoded().executor;
+    let executor = executor_for(backend, prepared);
     let locking = prepared.query().is_some_and(|query| !query.locking.is_empty());
     if executor == Executor::Analytics && !(prepared.locks() || prepared.has_side_effects()) {
         return Ok(Route::Analytics);

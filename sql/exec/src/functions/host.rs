@@ -36,6 +36,7 @@ use crate::execute::offload::OffloadPolicy;
 use crate::functions::domains::Domains;
 use crate::functions::facts::LazyFacts;
 use crate::functions::locate::{bucket, locate, shard_map};
+use crate::functions::seeded_random::{SPLIT_MIX_STEP, split_mix};
 use crate::functions::sequences::SessionSequences;
 use crate::functions::set_config::{PendingSettings, SettingChange, SharedSettingChanges};
 use crate::functions::side_effects::SideEffects;
@@ -114,6 +115,11 @@ impl SessionHost<'_> {
             "currval" => self.current_value(caller, args),
             "lastval" => self.last_value(caller),
             "setval" => self.set_value(caller, args),
+            // Shards would draw from their own generators.
+            "setseed" if self.core.has_remote_tiers() => {
+                Err(SqlError::unsupported("setseed() on a server with shards"))
+            }
+            "setseed" => self.side_effects.random.set_seed(args),
             "set_config" => self.set_config(caller, args),
             "current_setting"
                 if let Some(Datum::Text(name)) = args.first()
@@ -386,7 +392,7 @@ impl Host for SessionHost<'_> {
     }
 
     fn random(&self) -> u64 {
-        self.core.next_random()
+        self.side_effects.random.next().unwrap_or_else(|| self.core.next_random())
     }
 }
 
@@ -551,11 +557,9 @@ impl Host for PoolHost {
     }
 
     fn random(&self) -> u64 {
-        // SplitMix64 (Steele et al., 2014) hashes a counter, so threads share only one atomic.
-        let counter = self.seed.fetch_add(0x9E37_79B9_7F4A_7C15, std::sync::atomic::Ordering::Relaxed);
-        let mixed = (counter ^ (counter >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        mixed ^ (mixed >> 31)
+        // Hashing a counter lets the threads share only one atomic.
+        let unseeded = || split_mix(self.seed.fetch_add(SPLIT_MIX_STEP, std::sync::atomic::Ordering::Relaxed));
+        self.side_effects.random.next().unwrap_or_else(unseeded)
     }
 }
 

@@ -8,6 +8,7 @@ pub(crate) mod host;
 mod locate;
 #[doc(hidden)]
 pub mod placement;
+mod seeded_random;
 pub(crate) mod sequences;
 pub(crate) mod set_config;
 pub mod side_effects;

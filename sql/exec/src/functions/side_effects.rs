@@ -20,6 +20,7 @@ use crate::client::{Client, Severity};
 use crate::core::activity::{ActivitySnapshot, RemoteWait, SignalTargets};
 use crate::core::cluster_sessions;
 use crate::core::slots::{self, Confirmation};
+use crate::functions::seeded_random::SeededRandom;
 use crate::functions::set_config;
 use crate::transaction::advisory::{AdvisoryKey, AdvisoryLocks, AdvisoryMode};
 use crate::transaction::notify::{self, Notification};
@@ -100,6 +101,7 @@ pub struct SideEffects {
     /// Whether a call may have had an effect that a replay of the transaction cannot undo.
     is_irreversible: Arc<AtomicBool>,
     log: Arc<Mutex<RequestLog>>,
+    pub(super) random: Arc<SeededRandom>,
 }
 
 type CallResult = Result<Datum, SqlError>;
@@ -119,7 +121,15 @@ impl SideEffects {
             has_requests,
             is_irreversible,
             log,
+            random: Arc::default(),
         }
+    }
+
+    /// Returns whether the session has called `setseed`, which ties it to its core.
+    #[doc(hidden)]
+    #[inline]
+    pub fn has_random_seed(&self) -> bool {
+        self.random.is_seeded()
     }
 
     /// Must precede each call of a host function. A volatile one counts as irreversible unless it is listed here.

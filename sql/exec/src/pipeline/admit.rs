@@ -91,7 +91,7 @@ pub(crate) fn choose_path(
 fn allows_fast_paths(backend: &Backend, prepared: &Prepared) -> bool {
     let settings = backend.settings.decoded();
     settings.uses_fast_paths
-        && settings.executor == Executor::Auto
+        && routing::executor_for(backend, prepared) == Executor::Auto
         && !backend.core.has_remote_tiers()
         && !in_doubt::has_in_doubt_transactions(backend)
         && is_plan_current(backend, prepared)

@@ -132,6 +132,7 @@ pub fn can_leave_catalog_shard(backend: &Backend) -> bool {
     let has_messages = !unreported_settings.is_empty() || *role_changed || notification_signal.is_some();
     !(is_audited || has_messages || temporary.committed.is_some() || core.advisory.is_holder(*process))
         && side_effects.is_empty()
+        && !side_effects.has_random_seed()
         && statement.set_config.borrow().is_empty()
         && state.active_ref().is_none_or(|active| !active.has_run_statement)
 }

@@ -87,6 +87,7 @@ pub(super) fn end_visit(backend: &mut Backend, reads: u32) {
 /// Returns whether a session is idle and has no state that ties it to the primary core.
 pub(super) fn can_leave(backend: &Backend) -> bool {
     let is_pinned = backend.is_listening()
+        || backend.side_effects.has_random_seed()
         || is_audited(backend)
         || backend.is_pooled() && pooled::has_objects(backend)
         || backend.temporary_objects().is_some();

@@ -103,7 +103,7 @@ fn sign(a: f64) -> f64 {
 
 /// Maps 53 random bits to `0.0..1.0`.
 fn unit_interval(random: u64) -> f64 {
-    (random >> 11) as f64 / (1u64 << 53) as f64
+    (random >> 12) as f64 / (1u64 << 52) as f64
 }
 
 /// Returns error 2201G for an invalid `width_bucket` argument.
