@@ -16,7 +16,7 @@ await build({ ...common, entryPoints: ["js/index.ts", "js/live.ts", "js/template
 
 // PGlite loads an extension's code from such a module. Here the code is built in, so the modules only have its name.
 const CONTRIB = `bloom btree_gin btree_gist citext cube earthdistance fuzzystrmatch hstore intarray ltree moddatetime
-  pg_stat_statements pg_trgm pgcrypto tablefunc unaccent uuid_ossp vector`;
+  pg_stat_statements pg_trgm pgcrypto tablefunc tsm_system_rows unaccent uuid_ossp vector`;
 mkdirSync(`${outdir}/contrib`);
 for (const name of CONTRIB.split(/\s+/)) {
   writeFileSync(

@@ -84,7 +84,6 @@ select count(*) from t a join t b on a.p = b.q;
 select row(row(1, 2)) = row(row(1, 2::bigint));
 select x = y from (select row(row(1, 2)) x, row(row(1, 2::bigint)) y) s;
 select p, lag(p) over (order by p) from t;
-select max(p) from t;
 select p from t order by p desc;
 select row(1,2) is distinct from row(1,2::bigint);
 select row('1 2'::int2vector, '3'::oidvector), row('a'::char(3)), row(true, 'x'::"char");

@@ -14,7 +14,7 @@ select '\x01'::bytea < '\x02', '\x'::bytea < '\x00', '\x0100'::bytea > '\x01', '
 select md5('\x616263'::bytea), sha256('\x616263'::bytea), reverse('ab');
 select 'abc'::bytea, 'abc'::text::bytea, '\x61'::bytea::text, convert_from('\x616263', 'utf8');
 select convert_from('\xff', 'UTF8');
-select 1::bytea;
+select 1.5::bytea;
 set bytea_output = escape;
 select '\x00616263ff'::bytea, '\x5c'::bytea;
 reset bytea_output;

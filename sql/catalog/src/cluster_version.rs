@@ -54,6 +54,7 @@ features! {
     10 TIMESTAMP_LEAD "recovery from timestamps in the future"
     10 ADVANCING_SNAPSHOTS "one snapshot for the queries of a SERIALIZABLE block"
     10 MACHINE_REPORTS "the state of every machine in status and metrics"
+    11 COMPOSITE_ARRAY_KEYS "keys on arrays of composite types, and tsm_system_rows"
     11 CQL_TIMESTAMPS "write timestamps in CQL tables"
 }
 

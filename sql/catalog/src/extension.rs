@@ -72,6 +72,11 @@ pub const AVAILABLE: &[Available] = &[
         version: "1.0",
         comment: "functions that manipulate whole tables, including crosstab",
     },
+    Available {
+        name: "tsm_system_rows",
+        version: "1.0",
+        comment: "TABLESAMPLE method which accepts number of rows as a limit",
+    },
     Available { name: "unaccent", version: "1.1", comment: "text search dictionary that removes accents" },
     Available { name: "uuid-ossp", version: "1.1", comment: "generate universally unique identifiers (UUIDs)" },
     Available { name: "vector", version: "0.8.1", comment: "vector data type and ivfflat and hnsw access methods" },

@@ -99,7 +99,7 @@ fn run_role_command_future<'a>(
         authorize_role(backend, command)?;
         match command {
             RoleCommand::Create { name, options } => create_role(backend, name, options, deadline).await?,
-            RoleCommand::Alter { name, options } => alter_role(backend, name, options, deadline).await?,
+            RoleCommand::Alter { name, options } => alter_role(backend, name, options, deadline, client).await?,
             RoleCommand::Rename { name, to } => rename_role(backend, name, to, deadline, client).await?,
             RoleCommand::Drop { names, if_exists } => drop_roles(backend, names, *if_exists, deadline, client).await?,
             RoleCommand::Grant { revoke, roles, members, admin, by } => {
@@ -246,17 +246,25 @@ async fn alter_role(
     name: &str,
     options: &RoleOptions,
     deadline: Option<Instant>,
+    client: &mut impl Client,
 ) -> Result<(), Failure> {
     let oid = backend.resolve_role(name)?;
     let Some(mut role) = backend.shared_catalog().role_by_oid(oid).cloned() else {
         // Accept attributes that the bootstrap superuser already has, because dumps set them.
         let holds = |option: Option<bool>| option != Some(false);
         let same = [options.superuser, options.create_role, options.create_db, options.login, options.replication];
-        let plain = options.password.is_none()
+        // `pg_dumpall` lists all attributes. Any other attempt to change the password must fail.
+        let is_restored = same.iter().all(Option::is_some);
+        let plain = (options.password.is_none() || is_restored)
             && !options.ldap
             && options.valid_until.is_none()
             && options.sessions_max.is_none();
         if oid == OWNER && plain && same.into_iter().all(holds) {
+            if options.password.is_some() {
+                let message = format!("the password of role \"{name}\" was not changed");
+                let hint = "Set instance.pg.password for the bootstrap superuser.";
+                client.notice(Severity::Warning, &SqlError::new(SqlState::WARNING, message).hint(hint));
+            }
             return Ok(());
         }
         return Err(SqlError::unsupported(format!("changing role \"{name}\"")).into());

@@ -8,8 +8,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
-use cairn_sql_binder::tree::{Body, OutputColumn, Query, Statement};
-use cairn_sql_binder::utility::{ProcedureCall, Utility};
+use cairn_sql_binder::tree::{Body, Expr, OutputColumn, Query, Statement};
+use cairn_sql_binder::utility::Utility;
 use cairn_sql_catalog::comment::class;
 use cairn_sql_catalog::routine::{Language, Routine};
 use cairn_sql_catalog::{Catalog, Oid};
@@ -255,27 +255,29 @@ pub(crate) async fn execute_call(
         Some(Statement::Utility(utility)) if let Utility::Call(call) = &**utility => call,
         _ => return Err(SqlError::internal("statement is not a CALL").into()),
     };
-    let args = evaluate_arguments(backend, prepared, call, params).await?;
+    let args = evaluate_arguments(backend, prepared, &call.args, params).await?;
     let declared = find_routine(&backend.catalog(), call.routine.oid)?;
     let routine =
         instantiate(backend.routine_cache.calls(), declared, call.routine.signature(), call.routine.input_collation)?;
     call_routine(backend, &routine, &args, may_commit, backend.statement_deadline()).await
 }
 
-async fn evaluate_arguments(
+/// Evaluates the arguments of a CALL or an EXECUTE.
+#[doc(hidden)]
+pub async fn evaluate_arguments(
     backend: &mut Backend,
     prepared: &Prepared,
-    call: &ProcedureCall,
+    args: &[Expr],
     params: &[Datum],
 ) -> Result<Vec<Datum>, Failure> {
     // Other functions and side effects need a running statement.
     if prepared.bound.as_ref().is_some_and(|bound| !bound.flags.on_core && !bound.flags.volatile) {
         return Ok(backend.with_eval_context(|context| {
-            call.args.iter().map(|arg| cairn_sql_short::eval_constant(arg, arg.ty(), params, context)).collect()
+            args.iter().map(|arg| cairn_sql_short::eval_constant(arg, arg.ty(), params, context)).collect()
         })?);
     }
-    let columns = call.args.iter().map(|arg| OutputColumn { name: "argument".into(), ty: arg.ty(), source: None });
-    let query = Query::of(Body::Values(vec![call.args.clone()]), columns.collect());
+    let columns = args.iter().map(|arg| OutputColumn { name: "argument".into(), ty: arg.ty(), source: None });
+    let query = Query::of(Body::Values(vec![args.to_vec()]), columns.collect());
     let query = stages::statement_fragment(prepared, Statement::Query(Box::new(query)))?;
     let mut output = Frame::default();
     let done = run_nested(backend, Nested::new(&Rc::new(query), params, 1), &mut output).await;

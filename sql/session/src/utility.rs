@@ -205,7 +205,7 @@ async fn dispatch_utility(
             "PREPARE"
         }
         Utility::Execute { name, args, positions } => {
-            let values = evaluate_execute_arguments(backend, name, args, positions, params)?;
+            let values = evaluate_execute_arguments(backend, prepared, name, args, positions, params).await?;
             let statement = portal::find_statement(backend.session_state.get(), name)?;
             let prepared = replan::revalidate_statement(backend, &statement);
             let statement = StatementContext::new(backend, &prepared, &values, options);
@@ -218,7 +218,7 @@ async fn dispatch_utility(
             if let Bound::Utility(inner) = &**statement
                 && let Utility::Execute { name, args, positions } = &**inner =>
         {
-            let values = evaluate_execute_arguments(backend, name, args, positions, params)?;
+            let values = evaluate_execute_arguments(backend, prepared, name, args, positions, params).await?;
             let named = portal::find_statement(backend.session_state.get(), name)?.prepared.borrow().clone();
             let command = prepared.text.strip_suffix(explained_text(&prepared.text)?).unwrap_or_default();
             let text = format!("{command}{}", named.text);
@@ -451,13 +451,14 @@ pub(crate) fn source_text(activity: &SessionActivity, prepared: &Prepared) -> Rc
 }
 
 /// Evaluates the arguments of EXECUTE.
-fn evaluate_execute_arguments(
+async fn evaluate_execute_arguments(
     backend: &mut Backend,
+    execute: &Prepared,
     name: &str,
     args: &[Expr],
     positions: &[u32],
     params: &[Datum],
-) -> Result<Vec<Datum>, SqlError> {
+) -> Result<Vec<Datum>, Failure> {
     let statement = portal::find_statement(backend.session_state.get(), name)?;
     if statement.params.is_empty() {
         // PostgreSQL ignores the arguments in this case.
@@ -466,19 +467,27 @@ fn evaluate_execute_arguments(
     if args.len() != statement.params.len() {
         let message = format!("wrong number of parameters for prepared statement \"{name}\"");
         let detail = format!("Expected {} parameters but got {}.", statement.params.len(), args.len());
-        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).detail(detail));
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).detail(detail).into());
     }
     let wanted = statement.params.clone();
-    backend.with_eval_context(|context| {
-        let value = |((expr, ty), position): ((&Expr, &Type), &u32)| {
-            let value = cairn_sql_short::eval_constant(expr, *ty, params, context);
+    let mut computed = None;
+    if args.iter().any(|arg| arg.any(Expr::needs_query)) {
+        backend.ensure_transaction(None)?;
+        let values = Box::pin(call::evaluate_arguments(backend, execute, args, params)).await?;
+        computed = Some(Vec::from_iter(values.into_iter().zip(args).map(|(value, arg)| Expr::Const(value, arg.ty()))));
+    }
+    let values = backend.with_eval_context(|context| {
+        let value = |(at, ((expr, ty), position)): (usize, ((&Expr, &Type), &u32))| {
+            let known = computed.as_ref().map_or(expr, |values| &values[at]);
+            let value = cairn_sql_short::eval_constant(known, *ty, params, context);
             // PostgreSQL parses only literals at bind time, so only their errors have a position.
             let value =
                 value.map_err(|error| if matches!(expr, Expr::Const(..)) { error.at(*position) } else { error })?;
             check_param_domain(context, *ty, value)
         };
-        args.iter().zip(wanted.iter()).zip(positions).map(value).collect()
-    })
+        args.iter().zip(wanted.iter()).zip(positions).enumerate().map(value).collect::<Result<_, SqlError>>()
+    });
+    Ok(values?)
 }
 
 fn run_deallocate(objects: &mut NamedObjects, name: Option<&str>) -> Result<Completed, Failure> {

@@ -78,6 +78,7 @@ pub const fn of_number(oid: u32) -> Option<&'static str> {
         9_310_000..9_320_000 => Some("earthdistance"),
         9_320_000..9_330_000 => Some("tablefunc"),
         9_330_000..9_340_000 => Some("moddatetime"),
+        9_340_000..9_350_000 => Some("tsm_system_rows"),
         _ => None,
     }
 }

@@ -121,7 +121,12 @@ pub fn encode_key(datum: &Datum, ty: TypeId, order: KeyOrder, out: &mut KeyWrite
         Datum::Ranges(ranges) => return encode_ranges(ranges, order, out),
         Datum::Enum(_, rank) => out.put_i64(*rank, order),
         Datum::Record(fields) if ty.is_user_defined() => return record::encode(&fields[..], order, out),
-        Datum::Array(value) if is_indexable(ty) => return array::encode(value, order, out),
+        Datum::Array(value) if is_indexable(ty) => return array::encode(value, value.element, order, out),
+        Datum::Array(value)
+            if let Some(element) = ty.element().filter(|own| own.is_record() && own.is_user_defined()) =>
+        {
+            return array::encode(value, element, order, out);
+        }
         Datum::Null => return Err(SqlError::internal("null value in non-nullable key column")),
         Datum::Text(_) | Datum::Array(_) | Datum::Record(_) | Datum::Packed(..) => {
             return Err(SqlError::unsupported(format_args!("an index on type {}", ty.sql_name())));

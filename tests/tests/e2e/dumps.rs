@@ -223,3 +223,13 @@ fn run(command: &mut Command) -> String {
     assert!(output.status.success(), "{command:?}: {}\n{errors}", output.status);
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
+
+#[test]
+fn the_bootstrap_superuser_of_a_dump_keeps_its_configured_password() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    client
+        .ok("alter role postgres with superuser inherit createrole createdb login replication bypassrls password 'x'");
+    assert_eq!(client.notices[0].message, "the password of role \"postgres\" was not changed");
+    assert_eq!(client.err("alter role postgres superuser password 'x'"), "0A000");
+}

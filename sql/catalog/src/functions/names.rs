@@ -96,6 +96,12 @@ pub fn reg_in(catalog: &Catalog, facts: &Facts, ty: TypeId, name: &str) -> Resul
     if matches!(ty, TypeId::REGPROCEDURE | TypeId::REGOPER | TypeId::REGOPERATOR) {
         return signatures::find(catalog, facts, ty, name);
     }
+    // A quoted type name can be followed by a modifier or by brackets.
+    if ty == TypeId::REGTYPE
+        && let Ok(found) = type_named(catalog, facts, name)
+    {
+        return Ok(found.0);
+    }
     let parts = split_name(name)?;
     let missing = |state, what: &str| SqlError::new(state, format!("{what} \"{name}\" does not exist"));
     if let (TypeId::REGNAMESPACE | TypeId::REGROLE, [_, _, ..]) = (ty, parts.as_slice()) {

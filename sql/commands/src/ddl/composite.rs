@@ -25,7 +25,8 @@ pub(super) fn check_keys(catalog: &Catalog) -> Result<(), SqlError> {
     for table in catalog.tables_with_types() {
         let indexed = table.indexes.iter().filter(|index| index.has_entries()).flat_map(|index| &index.columns);
         let types = indexed.map(|key| key.ty(table)).chain(table.primary_key().iter().map(|at| table.columns[*at].ty));
-        for ty in types.filter(|ty| ty.id.is_record()).filter_map(|ty| catalog.user_type(ty.id)) {
+        let elements = types.map(|ty| ty.id.element().unwrap_or(ty.id));
+        for ty in elements.filter(|ty| ty.is_record()).filter_map(|ty| catalog.user_type(ty)) {
             let detail = match ty.attributes().unwrap_or_default().iter().find(|own| !is_supported(own)) {
                 Some(own) => {
                     format!("Attribute \"{}\" has a type or collation that a composite key cannot have.", own.name)

@@ -202,9 +202,34 @@ pub(crate) fn followers_check_partitions(core: &Core) -> bool {
 #[doc(hidden)]
 pub fn admit_new_formats(core: &Core, before: &Catalog, after: &Catalog) -> Result<(), SqlError> {
     admit_cql_timestamps(core, before, after)?;
-    let Some(instance) = core.grantor.versions.instance_without(Feature::PLACEMENT_FORMAT_2) else { return Ok(()) };
-    let existing = new_object_kinds(before);
-    let Some(kind) = new_object_kinds(after).into_iter().find(|kind| !existing.contains(kind)) else { return Ok(()) };
+    admit_kinds(core, Feature::PLACEMENT_FORMAT_2, new_object_kinds, [before, after])?;
+    admit_kinds(core, Feature::COMPOSITE_ARRAY_KEYS, composite_array_kinds, [before, after])
+}
+
+/// Names the kinds of object in a catalog that need [`Feature::COMPOSITE_ARRAY_KEYS`].
+fn composite_array_kinds(catalog: &Catalog) -> Vec<String> {
+    let has_key = |table: &Arc<Table>| {
+        let indexed = table.indexes.iter().filter(|index| index.has_entries()).flat_map(|index| &index.columns);
+        let primary = table.primary_key().iter().map(|at| table.columns[*at].ty);
+        indexed.map(|key| key.ty(table)).chain(primary).any(|ty| ty.id.element().is_some_and(|own| own.is_record()))
+    };
+    let kinds = [
+        ("a key on an array of a composite type", catalog.tables().filter(|own| !own.is_temporary()).any(has_key)),
+        ("extension \"tsm_system_rows\"", catalog.extension("tsm_system_rows").is_some()),
+    ];
+    kinds.into_iter().filter(|(_, is_used)| *is_used).map(|(kind, _)| kind.to_owned()).collect()
+}
+
+/// Fails with 55000 if a change adds one of these `kinds` of object while an instance lacks their feature.
+fn admit_kinds(
+    core: &Core,
+    feature: Feature,
+    kinds: fn(&Catalog) -> Vec<String>,
+    [before, after]: [&Catalog; 2],
+) -> Result<(), SqlError> {
+    let Some(instance) = core.grantor.versions.instance_without(feature) else { return Ok(()) };
+    let existing = kinds(before);
+    let Some(kind) = kinds(after).into_iter().find(|kind| !existing.contains(kind)) else { return Ok(()) };
     Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("cannot create {kind} during an upgrade"))
         .detail(format!("Instance {instance} runs an earlier release, which cannot load it."))
         .hint("Upgrade all instances first."))

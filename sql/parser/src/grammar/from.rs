@@ -138,6 +138,7 @@ fn table_function(p: &mut Parser<'_>) -> Parsed<Option<Expr>> {
                     | "user"
                     | "current_catalog"
                     | "current_role"
+                    | "current_schema"
                     | "coalesce"
                     | "greatest"
                     | "least"

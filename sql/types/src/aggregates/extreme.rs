@@ -58,6 +58,7 @@ impl Accumulator for Extreme {
 
 aggregates! {
     6395 max(BYTEA) -> BYTEA = |_| boxed(Extreme::new(TypeId::BYTEA, Ordering::Greater));
+    6373 max(RECORD) -> RECORD = |_| boxed(Extreme::new(TypeId::RECORD, Ordering::Greater));
     2050 max(ANYARRAY) -> ANYARRAY = |_| boxed(Extreme::new(TypeId::ANYARRAY, Ordering::Greater));
     2115 max(INT8) -> INT8 = |_| boxed(Extreme::new(TypeId::INT8, Ordering::Greater));
     2116 max(INT4) -> INT4 = |_| boxed(Extreme::new(TypeId::INT4, Ordering::Greater));
@@ -75,6 +76,7 @@ aggregates! {
     2244 max(BPCHAR) -> BPCHAR = |_| boxed(Extreme::new(TypeId::BPCHAR, Ordering::Greater));
     3526 max(ANYENUM) -> ANYENUM = |_| boxed(Extreme::new(TypeId::ANYENUM, Ordering::Greater));
     6396 min(BYTEA) -> BYTEA = |_| boxed(Extreme::new(TypeId::BYTEA, Ordering::Less));
+    6374 min(RECORD) -> RECORD = |_| boxed(Extreme::new(TypeId::RECORD, Ordering::Less));
     2051 min(ANYARRAY) -> ANYARRAY = |_| boxed(Extreme::new(TypeId::ANYARRAY, Ordering::Less));
     2131 min(INT8) -> INT8 = |_| boxed(Extreme::new(TypeId::INT8, Ordering::Less));
     2132 min(INT4) -> INT4 = |_| boxed(Extreme::new(TypeId::INT4, Ordering::Less));

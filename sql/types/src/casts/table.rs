@@ -274,4 +274,10 @@ casts! {
     HSTORE as JSONB = Explicit Function 9220022;
     EARTH as CUBE = Implicit Binary;
     CUBE as EARTH = Implicit Function 9310002;
+    INT2 as BYTEA = Explicit Function 6367;
+    INT4 as BYTEA = Explicit Function 6368;
+    INT8 as BYTEA = Explicit Function 6369;
+    BYTEA as INT2 = Explicit Function 6370;
+    BYTEA as INT4 = Explicit Function 6371;
+    BYTEA as INT8 = Explicit Function 6372;
 }

@@ -148,6 +148,15 @@ fn is_sampled(context: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlErr
     Ok(Datum::Bool((random >> 11) as f64 / (1_u64 << 53) as f64 * 100.0 < percent))
 }
 
+/// Checks the argument of `TABLESAMPLE system_rows`.
+fn sample_size(_: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
+    match args {
+        [size @ Datum::Int8(0..)] => Ok(size.clone()),
+        [Datum::Null] => Err(SqlError::new(SqlState::of(b"2202H"), "TABLESAMPLE parameter cannot be null")),
+        _ => Err(SqlError::new(SqlState::of(b"2202H"), "sample size must not be negative")),
+    }
+}
+
 /// Returns the second record with its depth field set to the first record's depth plus one, for SEARCH BREADTH FIRST.
 fn increment_depth(_: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
     match args {
@@ -169,6 +178,7 @@ functions! {
     6333 to_oct(INT8) -> TEXT = f!(|n: i64| format!("{n:o}"));
     3334 pg_size_bytes(TEXT) -> INT8 = f!(|text: &str| size_bytes(text));
     9000021 cairn_one_deeper(RECORD, RECORD) -> RECORD = raw(increment_depth);
+    9340000 cairn_sample_size(INT8) -> INT8 [lax] = raw(sample_size);
     9000020 cairn_sampled(FLOAT4, FLOAT8, RECORD) -> BOOL [volatile, lax] = raw(is_sampled);
     1619 pg_typeof(ANY) -> REGTYPE [stable, lax] = typed(pg_typeof);
     3432 gen_random_uuid() -> UUID [volatile] = f!(|| random_uuid());

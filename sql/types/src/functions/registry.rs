@@ -94,7 +94,9 @@ pub fn is_after_postgres_15(name: &str, args: &[TypeId]) -> bool {
         "random" | "json_strip_nulls" | "jsonb_strip_nulls" => args.len() == 2,
         "generate_series" => args.len() == 4,
         "timezone" => args.len() == 1,
-        "max" | "min" | "reverse" => args == [TypeId::BYTEA],
+        "max" | "min" => matches!(args, [TypeId::BYTEA | TypeId::RECORD]),
+        "reverse" | "int2" | "int4" | "int8" => args == [TypeId::BYTEA],
+        "bytea" => matches!(args, [TypeId::INT2 | TypeId::INT4 | TypeId::INT8]),
         _ => NAMES.split(' ').any(|own| own == name),
     }
 }

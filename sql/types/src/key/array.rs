@@ -12,12 +12,12 @@ use crate::ty::TypeId;
 /// Maximum number of array dimensions.
 const DIMENSIONS_MAX: i32 = 6;
 
-pub(super) fn encode(array: &Array, order: KeyOrder, out: &mut KeyWriter<'_>) -> Result<(), SqlError> {
+pub(super) fn encode(array: &Array, ty: TypeId, order: KeyOrder, out: &mut KeyWriter<'_>) -> Result<(), SqlError> {
     for element in &array.elements {
         out.put_bool(true, order);
         out.put_bool(element.is_null(), order);
         if !element.is_null() {
-            encode_key(element, array.element, order, out)?;
+            encode_key(element, ty, order, out)?;
         }
     }
     out.put_bool(false, order);

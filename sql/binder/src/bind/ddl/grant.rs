@@ -275,14 +275,18 @@ fn warn_of_ignored_revoke(binder: &mut Binder<'_>) {
 
 /// Binds GRANT or REVOKE on built-in functions, languages and similar objects, which every role may use.
 fn grant_built_in(binder: &mut Binder<'_>, grant: &Grant) -> Result<Ddl, SqlError> {
-    grant.roles.iter().try_for_each(|name| resolve_grantee(binder, name).map(drop))?;
+    let grantees = grant.roles.iter().map(|name| resolve_grantee(binder, name)).collect::<Result<Vec<_>, _>>()?;
+    let specs = if let GrantOn::Objects(specs) = &grant.on { specs.as_slice() } else { &[] };
+    // Roles execute built-in functions only through PUBLIC, so a role has no privilege of its own to lose.
+    if grant.revoke && !grantees.contains(&Oid(0)) && matches!(specs, [ObjectSpec::Routine { .. }, ..]) {
+        return Ok(Ddl::Accepted { tag: grant.tag });
+    }
     if grant.revoke && !binder.settings.shared.roles.is_empty() {
         return Err(SqlError::unsupported("REVOKE on built-in objects"));
     }
     if grant.revoke {
         warn_of_ignored_revoke(binder);
     }
-    let specs = if let GrantOn::Objects(specs) = &grant.on { specs.as_slice() } else { &[] };
     let restricted = specs.iter().find_map(|spec| match spec {
         ObjectSpec::Routine { name, .. } if !grant.revoke => {
             Some(name.last()).filter(|name| FOR_SUPERUSERS.contains(name))

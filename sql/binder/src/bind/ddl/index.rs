@@ -17,10 +17,10 @@ use super::index_options::{bind_index_options, check_vector_index};
 use crate::bind::defaults::unaliased_table_scope;
 use crate::bind::expr::collation::{column_type, indeterminate_collation};
 use crate::bind::expr::extensions::check_operator_class_installed;
-use crate::bind::expr::immutable::is_immutable;
 use crate::bind::expr::{bind_condition, bind_value, is_system_column};
 use crate::bind::namespace::resolve_table;
 use crate::bind::query::target::output_name;
+use crate::bind::routine::is_immutable_definition;
 use crate::bind::{Binder, Clause, error_at, type_name};
 use crate::ddl::{AlterTable, Ddl};
 use crate::partition::PartitionAction;
@@ -173,7 +173,7 @@ fn bind_index_expression(
     if let Expr::Column(_, column, _) = &expr {
         return Ok(IndexKey::Column(*column));
     }
-    check_index_expression(&expr, syntax, "index expression")?;
+    check_index_expression(binder, &expr, syntax, "index expression")?;
     crate::bind::routine::check_synchronous(binder, &expr, "an index expression")?;
     let text = binder.deparse(&expr, &|_, column| Some(quote_ident(&table.columns[column].name)))?;
     let name = match output_name(syntax) {
@@ -243,7 +243,7 @@ pub(super) fn bind_index_predicate(
     let rel = binder.new_rel();
     let expr =
         bind_over_row(binder, table, rel, Clause::IndexPredicate, |binder| bind_condition(binder, syntax, "WHERE"))?;
-    check_index_expression(&expr, syntax, "index predicate")?;
+    check_index_expression(binder, &expr, syntax, "index predicate")?;
     crate::bind::routine::check_synchronous(binder, &expr, "an index predicate")?;
     Ok(binder.deparse(&expr, &|_, column| Some(quote_ident(&table.columns[column].name)))?.into())
 }
@@ -327,7 +327,7 @@ fn check_method(method: Method, syntax: &CreateIndexSyntax) -> Result<(), SqlErr
 }
 
 /// Rejects subqueries and non-immutable functions in an index expression or predicate.
-fn check_index_expression(expr: &Expr, syntax: &ast::Expr, what: &str) -> Result<(), SqlError> {
+fn check_index_expression(binder: &Binder<'_>, expr: &Expr, syntax: &ast::Expr, what: &str) -> Result<(), SqlError> {
     let subquery = expr.any(|part| {
         matches!(
             part,
@@ -338,7 +338,7 @@ fn check_index_expression(expr: &Expr, syntax: &ast::Expr, what: &str) -> Result
         let message = format!("cannot use subquery in {what}");
         return Err(error_at(SqlState::FEATURE_NOT_SUPPORTED, message, first_subquery_pos(syntax)));
     }
-    if is_immutable(expr) {
+    if is_immutable_definition(binder, expr) {
         return Ok(());
     }
     let message = format!("functions in {what} must be marked IMMUTABLE");
@@ -398,7 +398,8 @@ pub(super) fn check_indexable(
         return Err(no_default_class(ty, method));
     }
     // The fields of a composite type are checked when the table is stored.
-    let is_composite = ty.is_record() && ty.is_user_defined();
+    let element = ty.element().unwrap_or(ty);
+    let is_composite = element.is_record() && element.is_user_defined();
     if method.has_entries() && !cairn_sql_types::key::is_indexable(ty) && !is_composite {
         return Err(SqlError::unsupported(format!("a key column of type {}", type_name(ty))));
     }

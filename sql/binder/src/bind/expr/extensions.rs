@@ -92,7 +92,9 @@ fn overloads(name: &str) -> impl Iterator<Item = u32> {
 
 /// Returns whether an extension installed in the schema has a function or aggregate of this name.
 pub(super) fn has_function_in(binder: &Binder<'_>, name: &str, schema: Oid) -> bool {
-    let mut extensions = overloads(name).filter_map(extension::provider_of);
+    // `pgcrypto` keeps its own name for this function, which has moved to `pg_catalog`.
+    let alias = (name == "gen_random_uuid").then_some("pgcrypto");
+    let mut extensions = overloads(name).filter_map(extension::provider_of).chain(alias);
     extensions.any(|extension| binder.catalog.extension_schema(Some(extension)) == Some(schema))
 }
 

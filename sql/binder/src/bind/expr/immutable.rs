@@ -38,7 +38,7 @@ impl Expr {
     }
 }
 
-fn is_mutable_node(node: &Expr) -> bool {
+pub(crate) fn is_mutable_node(node: &Expr) -> bool {
     match node {
         // PostgreSQL inlines these functions, which leaves a cast to text.
         Expr::Call { function, args, .. } if matches!(function.name, "textanycat" | "anytextcat") => {

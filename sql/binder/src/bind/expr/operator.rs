@@ -77,8 +77,20 @@ fn bind_first_operator(
     if let (ExprKind::Row { items, .. }, ExprKind::Scalar(query)) = (&left.kind, &right.kind) {
         return bind_row_subquery_comparison(binder, op, items, query);
     }
-    let left = bind_expr(binder, left)?;
-    let right = bind_expr(binder, right)?;
+    let mut operands = [bind_expr(binder, left)?, bind_expr(binder, right)?];
+    for (at, syntax) in [left, right].into_iter().enumerate() {
+        // PostgreSQL drops COLLATE from a literal that the operator gives a type without collations.
+        let other = operands[1 - at].ty();
+        if let ExprKind::Collate(literal, _) = &syntax.kind
+            && matches!(literal.kind, ExprKind::Text(_))
+            && other != TypeId::UNKNOWN
+            && !super::collation::is_collatable(other)
+            && make_written_operator(binder, op, operands[0].clone(), operands[1].clone()).is_err()
+        {
+            operands[at] = bind_expr(binder, literal)?;
+        }
+    }
+    let [left, right] = operands;
     make_written_operator(binder, op, left, right)
 }
 

@@ -1,4 +1,4 @@
-//! TABLESAMPLE, rewritten as a filter on the table.
+//! TABLESAMPLE, rewritten as a subquery on the table.
 
 use cairn_sql_catalog::schema::Relation;
 use cairn_sql_types::{SqlError, SqlState};
@@ -10,7 +10,8 @@ use crate::bind::{Binder, error_at};
 use crate::tree::FromItem;
 use cairn_sql_parser::ast::{self, Alias, Call, ExprKind, TableRef};
 
-/// Binds TABLESAMPLE as `SELECT * FROM t WHERE cairn_sampled(percent, seed, ROW(t.*))`.
+/// Binds TABLESAMPLE as `SELECT * FROM t WHERE cairn_sampled(percent, seed, ROW(t.*))`, or for `system_rows` as
+/// `SELECT * FROM t ORDER BY random() LIMIT size`.
 pub(super) fn bind_sample_item(
     binder: &mut Binder<'_>,
     sample: &ast::Sample,
@@ -25,15 +26,20 @@ pub(super) fn bind_sample_item(
         let message = "TABLESAMPLE clause can only be applied to tables and materialized views";
         return Err(error_at(SqlState::FEATURE_NOT_SUPPORTED, message, name.pos()));
     }
-    if !matches!(&*method.text, "bernoulli" | "system") {
+    let has_size = &*method.text == "system_rows" && binder.catalog.has_extension(Some("tsm_system_rows"));
+    if !has_size && !matches!(&*method.text, "bernoulli" | "system") {
         let message = format!("tablesample method {} does not exist", method.text);
         return Err(error_at(SqlState::UNDEFINED_OBJECT, message, method.pos));
     }
-    let [percent] = sample.args.as_slice() else {
+    let [amount] = sample.args.as_slice() else {
         let message = format!("tablesample method {} requires 1 argument, not {}", method.text, sample.args.len());
         return Err(error_at(SqlState::of(b"2202H"), message, method.pos));
     };
     let pos = method.pos;
+    if has_size && sample.seed.is_some() {
+        let message = "tablesample method system_rows does not support REPEATABLE";
+        return Err(error_at(SqlState::FEATURE_NOT_SUPPORTED, message, pos));
+    }
     let own = Name { text: sample.table.last().into(), pos };
     let seed = sample.seed.clone().unwrap_or(ast::Expr { kind: ExprKind::Null, pos });
     let row = match &sample.seed {
@@ -42,21 +48,27 @@ pub(super) fn bind_sample_item(
         }
         None => ExprKind::Row { items: Vec::new(), explicit: true },
     };
-    let args = [percent.clone(), seed, ast::Expr { kind: row, pos }];
-    let call = Call::plain("cairn_sampled", args, pos);
+    let call = |name: &str, args: Vec<ast::Expr>| ast::Expr {
+        kind: ExprKind::Call(Box::new(Call::plain(name, args, pos))),
+        pos,
+    };
     let inner = TableRef { kind: TableRefKind::Table(sample.table.clone()), alias: None, lateral: false, pos };
     let star = Target { expr: ast::Expr { kind: ExprKind::Star(Vec::new()), pos }, alias: None, label: (0, 0) };
     let select = ast::Select {
         targets: vec![star],
         from: vec![inner],
-        filter: Some(ast::Expr { kind: ExprKind::Call(Box::new(call)), pos }),
+        filter: (!has_size).then(|| call("cairn_sampled", vec![amount.clone(), seed, ast::Expr { kind: row, pos }])),
         ..ast::Select::empty()
     };
     let query = Query {
         with: None,
         body: ast::Body::Select(Box::new(select)),
-        order_by: Vec::new(),
-        limit: None,
+        order_by: Vec::from_iter(has_size.then(|| ast::SortBy {
+            expr: call("random", Vec::new()),
+            descending: false,
+            nulls_first: false,
+        })),
+        limit: has_size.then(|| call("cairn_sample_size", vec![amount.clone()])),
         with_ties: false,
         offset: None,
         locking: Vec::new(),

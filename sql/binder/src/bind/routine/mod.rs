@@ -23,6 +23,7 @@ use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, aggregates, funct
 use self::resolve::{Resolution, ResolvedRoutine, resolve_routine};
 use self::result::{result_type, returns_row};
 use super::expr::call::{bind_builtin_call, bind_plain_call, check_set_returning_allowed, is_plain_builtin_call};
+use super::expr::immutable::{is_immutable, is_mutable_node};
 use super::namespace::find_schema;
 use super::plpgsql::pure::bind_pure_call;
 use super::{BindSettings, Binder, Clause, bind_statement, error_at};
@@ -91,7 +92,7 @@ impl Binder<'_> {
     }
 
     /// Returns whether the text being bound is only checked or stored, so that its calls are never executed.
-    fn is_validating(&self) -> bool {
+    pub(super) fn is_validating(&self) -> bool {
         !self.folding || self.view_edits.is_some() || self.is_unchecked()
     }
 }
@@ -292,31 +293,45 @@ pub(super) fn bind_procedure_call(binder: &mut Binder<'_>, call: &Call) -> Resul
 /// generated columns and domain checks are evaluated where a statement cannot be suspended.
 pub(super) fn check_synchronous(binder: &Binder<'_>, definition: &Expr, what: &str) -> Result<(), SqlError> {
     let mut calls = Vec::new();
-    definition.walk(&mut |part| {
-        if let Expr::Call { function, args, .. } = part
-            && procedure::is_call(function.name)
-            && let [Expr::Const(Datum::Oid(oid), _), args @ ..] = args.as_slice()
-        {
-            calls.push((Oid(*oid), args.iter().map(Expr::ty).collect::<Vec<_>>()));
-        }
-    });
-    // Writers bind these definitions with the default settings, whatever their own search path.
-    let settings = BindSettings::default();
-    let binder = &mut Binder::new(binder.catalog, &settings, binder.context, Vec::new());
+    definition.walk(&mut |part| calls.extend(called_routine(part)));
     for (oid, types) in calls {
         let Some(declared) = binder.catalog.routine(oid) else { continue };
-        let args = types.iter().enumerate().map(|(at, ty)| Expr::Column(RelId(0), at, *ty)).collect();
-        let mut actual = declared.signature();
-        actual.iter_mut().zip(&types).for_each(|(actual, given)| *actual = given.id);
-        let routine = Arc::new(declared.with_input_types(&actual)?);
-        let name = routine.name.clone();
-        let mut resolved = ResolvedRoutine { routine, args, has_volatile_args: false, outputs: Vec::new() };
-        resolve::add_trailing_defaults(binder, &mut resolved)?;
-        if binder.in_stored_expression(|binder| make_function_call(binder, resolved))?.any(Expr::needs_query) {
-            return Err(SqlError::unsupported(format!("calling function {name} in {what}"))
+        if bind_as_writer(binder, declared, &types)?.any(Expr::needs_query) {
+            return Err(SqlError::unsupported(format!("calling function {} in {what}", declared.name))
                 .detail("The function runs SQL statements.")
                 .hint("Use a function that computes its result from its arguments alone."));
         }
     }
     Ok(())
+}
+
+/// Returns whether a definition is immutable. As in PostgreSQL, a SQL function that is inlined counts as its body,
+/// even if it is not declared IMMUTABLE.
+pub(super) fn is_immutable_definition(binder: &Binder<'_>, definition: &Expr) -> bool {
+    let has_immutable_body = |(oid, types): (Oid, Vec<Type>)| {
+        let declared = binder.catalog.routine(oid).filter(|own| own.language == Language::Sql && !own.definer);
+        let body = declared.and_then(|own| bind_as_writer(binder, own, &types).ok());
+        body.is_some_and(|body| is_immutable(&body) && !body.any(|part| part.needs_query() || part.returns_set()))
+    };
+    !definition.any(|part| is_mutable_node(part) && !called_routine(part).is_some_and(has_immutable_body))
+}
+
+/// Returns the routine and the argument types of a call in a definition.
+fn called_routine(node: &Expr) -> Option<(Oid, Vec<Type>)> {
+    let Expr::Call { function, args, .. } = node else { return None };
+    let [Expr::Const(Datum::Oid(oid), _), args @ ..] = args.as_slice() else { return None };
+    procedure::is_call(function.name).then(|| (Oid(*oid), args.iter().map(Expr::ty).collect()))
+}
+
+/// Binds a call in a definition as its writers do: with the default settings, whatever their own search path.
+fn bind_as_writer(binder: &Binder<'_>, declared: &Routine, types: &[Type]) -> Result<Expr, SqlError> {
+    let settings = BindSettings::default();
+    let binder = &mut Binder::new(binder.catalog, &settings, binder.context, Vec::new());
+    let args = types.iter().enumerate().map(|(at, ty)| Expr::Column(RelId(0), at, *ty)).collect();
+    let mut actual = declared.signature();
+    actual.iter_mut().zip(types).for_each(|(actual, given)| *actual = given.id);
+    let routine = Arc::new(declared.with_input_types(&actual)?);
+    let mut resolved = ResolvedRoutine { routine, args, has_volatile_args: false, outputs: Vec::new() };
+    resolve::add_trailing_defaults(binder, &mut resolved)?;
+    binder.in_stored_expression(|binder| make_function_call(binder, resolved))
 }

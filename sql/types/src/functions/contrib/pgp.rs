@@ -334,8 +334,14 @@ functions! {
     9201026 pgp_sym_decrypt_bytea(BYTEA, TEXT) -> BYTEA = raw(decrypt::<false>);
     9201027 pgp_sym_decrypt_bytea(BYTEA, TEXT, TEXT) -> BYTEA = raw(decrypt::<false>);
     9201028 pgp_key_id(BYTEA) -> TEXT = f!(|message: &[u8]| key_id(message));
-    9201030 pgp_pub_encrypt(TEXT, BYTEA, TEXT) -> BYTEA [volatile, optional(1)] = PUBLIC_KEY;
-    9201031 pgp_pub_encrypt_bytea(BYTEA, BYTEA, TEXT) -> BYTEA [volatile, optional(1)] = PUBLIC_KEY;
-    9201032 pgp_pub_decrypt(BYTEA, BYTEA, TEXT, TEXT) -> TEXT [optional(2)] = PUBLIC_KEY;
-    9201033 pgp_pub_decrypt_bytea(BYTEA, BYTEA, TEXT, TEXT) -> BYTEA [optional(2)] = PUBLIC_KEY;
+    9201030 pgp_pub_encrypt(TEXT, BYTEA, TEXT) -> BYTEA [volatile] = PUBLIC_KEY;
+    9201031 pgp_pub_encrypt_bytea(BYTEA, BYTEA, TEXT) -> BYTEA [volatile] = PUBLIC_KEY;
+    9201032 pgp_pub_decrypt(BYTEA, BYTEA, TEXT, TEXT) -> TEXT = PUBLIC_KEY;
+    9201033 pgp_pub_decrypt_bytea(BYTEA, BYTEA, TEXT, TEXT) -> BYTEA = PUBLIC_KEY;
+    9201034 pgp_pub_encrypt(TEXT, BYTEA) -> BYTEA [volatile] = PUBLIC_KEY;
+    9201035 pgp_pub_encrypt_bytea(BYTEA, BYTEA) -> BYTEA [volatile] = PUBLIC_KEY;
+    9201036 pgp_pub_decrypt(BYTEA, BYTEA) -> TEXT = PUBLIC_KEY;
+    9201037 pgp_pub_decrypt(BYTEA, BYTEA, TEXT) -> TEXT = PUBLIC_KEY;
+    9201038 pgp_pub_decrypt_bytea(BYTEA, BYTEA) -> BYTEA = PUBLIC_KEY;
+    9201039 pgp_pub_decrypt_bytea(BYTEA, BYTEA, TEXT) -> BYTEA = PUBLIC_KEY;
 }

@@ -85,9 +85,23 @@ fn crc32(bytes: &[u8]) -> u32 {
     crc.sum()
 }
 
+/// Pads big-endian bytes with zeros to the size of an integer type.
+fn integer_bytes<const N: usize>(bytes: &[u8], ty: &str) -> Result<[u8; N], SqlError> {
+    let too_long = || SqlError::new(SqlState::of(b"22003"), format!("{ty} out of range"));
+    let mut padded = [0; N];
+    padded[N.checked_sub(bytes.len()).ok_or_else(too_long)?..].copy_from_slice(bytes);
+    Ok(padded)
+}
+
 functions! {
     6364 crc32(BYTEA) -> INT8 = f!(|bytes: &[u8]| i64::from(crc32(bytes)));
     6365 crc32c(BYTEA) -> INT8 = f!(|bytes: &[u8]| i64::from(crc32c::crc32c(bytes)));
+    6367 bytea(INT2) -> BYTEA = f!(|value: i16| value.to_be_bytes().to_vec());
+    6368 bytea(INT4) -> BYTEA = f!(|value: i32| value.to_be_bytes().to_vec());
+    6369 bytea(INT8) -> BYTEA = f!(|value: i64| value.to_be_bytes().to_vec());
+    6370 int2(BYTEA) -> INT2 = f!(|bytes: &[u8]| integer_bytes(bytes, "smallint").map(i16::from_be_bytes));
+    6371 int4(BYTEA) -> INT4 = f!(|bytes: &[u8]| integer_bytes(bytes, "integer").map(i32::from_be_bytes));
+    6372 int8(BYTEA) -> INT8 = f!(|bytes: &[u8]| integer_bytes(bytes, "bigint").map(i64::from_be_bytes));
     6382 reverse(BYTEA) -> BYTEA = f!(|bytes: &[u8]| bytes.iter().rev().copied().collect::<Vec<u8>>());
     2010 length(BYTEA) -> INT4 = f!(|bytes: &[u8]| bytes.len() as i32);
     720 octet_length(BYTEA) -> INT4 = f!(|bytes: &[u8]| bytes.len() as i32);

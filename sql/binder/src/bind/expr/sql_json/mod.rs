@@ -4,6 +4,7 @@ pub(crate) mod query;
 pub(crate) mod xml_table;
 
 use cairn_sql_parser::ast::{self, Call, ExprKind};
+use cairn_sql_parser::grammar::parse_expression;
 use cairn_sql_parser::lexer::token::Pos;
 use cairn_sql_types::functions::json::standard;
 use cairn_sql_types::kernel::CastContext;
@@ -98,6 +99,27 @@ fn bind_member(binder: &mut Binder<'_>, syntax: &ast::Expr) -> Result<Expr, SqlE
     Ok(super::json_casts::with_json_casts(binder, &value, syntax.pos)?.unwrap_or(value))
 }
 
+/// Binds the query of JSON_ARRAY as an array. Values that are arrays themselves become JSON first, because an array of
+/// arrays admits neither NULL nor different lengths.
+fn bind_members_query(binder: &mut Binder<'_>, query: &ast::Query, pos: Pos) -> Result<Expr, SqlError> {
+    let bind = |binder: &mut Binder<'_>, query: ast::Query| {
+        bind_member(binder, &ast::Expr { kind: ExprKind::ArrayQuery(Box::new(query)), pos })
+    };
+    let members = bind(binder, query.clone())?;
+    let Expr::ArraySubquery(rows, _) = &members else { return Ok(members) };
+    if rows.query.columns[0].ty.id.element().is_none() || binder.is_validating() {
+        return Ok(members);
+    }
+    let wrapper = parse_expression("ARRAY(SELECT pg_catalog.to_json(member) FROM (SELECT) members (member))")?;
+    if let ExprKind::ArrayQuery(mut wrapper) = wrapper.kind
+        && let ast::Body::Select(select) = &mut wrapper.body
+    {
+        select.from[0].kind = ast::TableRefKind::Query(Box::new(query.clone()));
+        return bind(binder, *wrapper);
+    }
+    Err(SqlError::internal("unexpected form of the query of JSON_ARRAY"))
+}
+
 /// Binds a call that [`is_sql_json`] accepts.
 pub(super) fn bind_sql_json(binder: &mut Binder<'_>, call: &Call, pos: Pos) -> Result<Expr, SqlError> {
     let name = call.name.last();
@@ -117,7 +139,10 @@ pub(super) fn bind_sql_json(binder: &mut Binder<'_>, call: &Call, pos: Pos) -> R
             };
             let mut args = vec![text(&format!("{options}{unique}"))];
             for value in values {
-                args.push(bind_member(binder, value)?);
+                args.push(match &value.kind {
+                    ExprKind::ArrayQuery(query) if options == "QUERY" => bind_members_query(binder, query, value.pos)?,
+                    _ => bind_member(binder, value)?,
+                });
             }
             let member_type = |arg: &Expr| if options == "QUERY" { arg.ty().id.element() } else { Some(arg.ty().id) };
             let has_jsonb = args.iter().any(|arg| member_type(arg) == Some(TypeId::JSONB));
