@@ -136,6 +136,7 @@ SPREAD_QUERIES ?= 20000
 compare: export CAIRN_REWRITES ?= 150
 compare: server
 	CAIRN_QUERIES=$(QUERIES) CAIRN_SPREAD_QUERIES=$(SPREAD_QUERIES) scripts/with-postgres env $(E2E) random_queries:: --nocapture
+	ROUNDS=300 $(E2E) random_alter_table::
 	scripts/with-postgres env $(E2E) --ignored isolation::postgresql_shows
 
 # PostgreSQL's answers are recorded once. Its user must be able to read SOURCE and RECORDING.

@@ -43,7 +43,6 @@ select count(*) from person where city = 'rOME';
 select count(*) from (select city from person except select 'ROME') e;
 -- refused
 select cardinality(array_agg(distinct city)) from person;
--- refused
 create table keyed (name text collate ci primary key);
 -- refused
 create table child (name text references tag (name));

@@ -8,7 +8,7 @@ use cairn_sql_catalog::comment::Subject;
 use cairn_sql_catalog::notes::{ColumnNotes, ReplicaIdentity, Statistics};
 use cairn_sql_catalog::routine::Routine;
 use cairn_sql_catalog::schema::{
-    Check, Deferral, Distribution, ForeignAction, Identity, Index, Oid, Sequence, Table, TableKind, View,
+    Check, Column, Deferral, Distribution, ForeignAction, Identity, Index, Oid, Sequence, Table, TableKind, View,
 };
 use cairn_sql_catalog::sharding::BucketPlacement;
 use cairn_sql_catalog::trigger::Trigger;
@@ -17,6 +17,9 @@ use cairn_sql_types::{Type, TypeId};
 
 use crate::partition::{NewPartitioning, PartitionAction};
 use crate::tree::{Expr, Query, RelId};
+
+#[doc(hidden)]
+pub use crate::bind::ddl::constraints::check_foreign_key_types;
 
 /// One data definition statement.
 #[derive(Clone, Debug)]
@@ -544,14 +547,36 @@ pub struct NewColumn {
 pub struct NewType {
     /// Position.
     pub column: usize,
-    /// The type.
+    /// The type. For a domain, it is the annotated base type.
     pub ty: Type,
     /// The new value, computed from the old row.
     pub value: Expr,
-    /// The stored values remain valid without conversion.
+    /// The stored rows remain valid without conversion. Index entries may not.
     pub keeps: bool,
     /// The column's new catalog-only properties.
     pub notes: ColumnNotes,
+}
+
+impl NewType {
+    /// Changes a column's definition.
+    #[doc(hidden)]
+    pub fn apply_to(&self, column: &mut Column) {
+        (column.ty, column.domain, column.notes) = (self.ty.of_domain(None), self.ty.said.domain, self.notes.clone());
+    }
+
+    /// Returns whether the column's values, and all comparisons of them, stay the same.
+    #[doc(hidden)]
+    pub fn compares_like(&self, old: &Column) -> bool {
+        let is_text = |ty: Type| matches!(ty.id, TypeId::TEXT | TypeId::VARCHAR);
+        let has_same_collation = (self.notes.collation, self.ty.said.domain) == (old.notes.collation, old.domain);
+        self.keeps && has_same_collation && (self.ty.id == old.ty.id || is_text(self.ty) && is_text(old.ty))
+    }
+}
+
+/// Returns the OID by which later actions of an ALTER TABLE refer to the index that its action at `position` creates.
+#[doc(hidden)]
+pub fn provisional_index_oid(position: usize) -> Oid {
+    Oid(u32::MAX - position as u32)
 }
 
 /// A foreign key to create.

@@ -6,6 +6,10 @@
 //! A *compatible* change of a table, such as a new index, does not exclude its readers, so their snapshots stay usable.
 //! An *additive* one adds nothing but indexes, and is the exception to the rule above: several transactions can make one
 //! to the same table. Each locks the table's definition only when it commits, and then stores the merged one.
+//!
+//! A *harmless* change, such as a new column, excludes all users of the table while it runs. The rows of older snapshots
+//! satisfy the new definition, though, so REPEATABLE READ goes on with them, as in PostgreSQL. SERIALIZABLE does not,
+//! because it would see the definition without the other writes of the same transaction.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,6 +52,7 @@ impl RowId {
 pub(crate) enum Impact {
     Additive,
     Compatible,
+    Harmless,
     Exclusive,
 }
 
@@ -80,6 +85,8 @@ pub(crate) struct CurrentEdit {
     pub(crate) compatible: Vec<Oid>,
     /// Those of them whose changes are additive.
     pub(crate) additive: Vec<Oid>,
+    /// See [`Edit::admit_old_rows`].
+    pub(crate) harmless: BTreeSet<Oid>,
     pub(crate) written: Vec<WrittenRow>,
     /// The dropped objects, including those without a row of their own.
     pub(crate) dropped: Vec<Oid>,
@@ -116,6 +123,8 @@ pub(crate) struct ChangeTimes {
     last_schema_rename: Timestamp,
     /// For each changed table, its last change that was not compatible.
     last_exclusive: SharedMap<Oid, Timestamp>,
+    /// The same without the harmless changes.
+    last_harmful: SharedMap<Oid, Timestamp>,
     /// The last partitions of [`Uncommitted::attached`], the newest first.
     attached: Arc<Vec<(Timestamp, Oid)>>,
 }
@@ -152,12 +161,15 @@ pub(crate) fn stamp(catalog: &mut Catalog, at: Timestamp) {
     for (id, impact) in own.rows.values().filter(|(id, _)| id.kind == Kind::Table) {
         let Some(table) = catalog.table(id.oid).cloned() else {
             catalog.change_times.last_exclusive.remove(&id.oid);
+            catalog.change_times.last_harmful.remove(&id.oid);
             continue;
         };
         let last_exclusive = catalog.change_times.last_exclusive.entry(id.oid);
+        let last_harmful = catalog.change_times.last_harmful.entry(id.oid);
         match impact {
             Impact::Additive | Impact::Compatible => catalog.change_times.last_compatible = at,
-            Impact::Exclusive => *last_exclusive = at,
+            Impact::Harmless => (*last_exclusive, catalog.change_times.last_compatible) = (at, at),
+            Impact::Exclusive => (*last_exclusive, *last_harmful) = (at, at),
         }
         if table.indexes.iter().any(|index| index.created_at == Timestamp::MAX) {
             let mut table = Arc::unwrap_or_clone(table);
@@ -169,7 +181,7 @@ pub(crate) fn stamp(catalog: &mut Catalog, at: Timestamp) {
     }
 }
 
-/// Returns the commit timestamp of the last compatible change of any table.
+/// Returns the commit timestamp of the last compatible or harmless change of any table.
 #[inline]
 pub fn last_compatible_change(catalog: &Catalog) -> Timestamp {
     catalog.change_times.last_compatible
@@ -179,6 +191,13 @@ pub fn last_compatible_change(catalog: &Catalog) -> Timestamp {
 pub fn compatible_table(catalog: &Catalog, table: Oid, snapshot: Timestamp) -> Option<&Arc<Table>> {
     let last_exclusive = *catalog.change_times.last_exclusive.get(&table)?;
     catalog.table(table).filter(|table| last_exclusive.max(table.rewritten_at) <= snapshot)
+}
+
+/// Returns a table if all its changes after a snapshot are known to be compatible or harmless.
+#[doc(hidden)]
+pub fn unharmed_table(catalog: &Catalog, table: Oid, snapshot: Timestamp) -> Option<&Arc<Table>> {
+    let last_harmful = *catalog.change_times.last_harmful.get(&table)?;
+    catalog.table(table).filter(|table| last_harmful.max(table.rewritten_at) <= snapshot)
 }
 
 /// Returns whether a change of a table that was not compatible has committed after a snapshot.

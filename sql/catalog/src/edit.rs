@@ -408,9 +408,10 @@ impl<'a> Edit<'a> {
         let impact = match id.filter(|id| row.is_some() && id.kind == Kind::Table) {
             Some(id) if current.additive.contains(&id.oid) => Impact::Additive,
             Some(id) if current.compatible.contains(&id.oid) => Impact::Compatible,
+            Some(id) if current.harmless.contains(&id.oid) => Impact::Harmless,
             _ => Impact::Exclusive,
         };
-        if impact == Impact::Exclusive {
+        if impact >= Impact::Harmless {
             self.lock_row(space, key)?;
         }
         match row {
@@ -430,6 +431,15 @@ impl<'a> Edit<'a> {
     pub fn set_compatible(&mut self, tables: &[Oid], additive: &[Oid]) {
         let current = &mut Uncommitted::of(&mut self.catalog).edit;
         (current.compatible, current.additive) = (tables.to_vec(), additive.to_vec());
+    }
+
+    /// Declares that the rows of older snapshots satisfy the definition that this edit gives a table and its
+    /// partitions, unless it rewrites them.
+    #[doc(hidden)]
+    pub fn admit_old_rows(&mut self, table: &Table) {
+        let tree = self.catalog.ancestors(table).chain(self.catalog.descendants(table));
+        let tables = Vec::from_iter(tree.map(|own| own.oid).chain([table.oid]));
+        Uncommitted::of(&mut self.catalog).edit.harmless.extend(tables);
     }
 
     /// Returns whether [`Self::set_compatible`] has named a table.

@@ -279,6 +279,12 @@ impl Index {
             })
     }
 
+    /// Returns whether the rows can be stored in the order of this unique index, if it becomes the primary key.
+    #[doc(hidden)]
+    pub fn can_be_row_key(&self) -> bool {
+        self.include.is_empty() && self.sort_keys.is_none()
+    }
+
     /// Returns the index with a table column renamed in its expressions and predicate.
     #[must_use]
     pub fn with_column_renamed(&self, old: &str, new: &str) -> Self {

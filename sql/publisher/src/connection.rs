@@ -177,6 +177,7 @@ async fn take_snapshot(backend: &mut Backend) -> Result<Timestamp, Failure> {
     if backend.core.slots().sources.exist() && !backend.remote.has_exported_snapshot(&backend.core, backend.process) {
         return Err(serialization_failure("could not take the slot's snapshot on all shards").into());
     }
+    backend.state.active().expect("a transaction is running").has_shared_snapshot = true;
     Ok(backend.with_txn(|_, txn| {
         txn.keep_snapshot();
         txn.snapshot()

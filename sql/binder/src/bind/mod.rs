@@ -20,7 +20,7 @@
 
 pub(crate) mod access;
 mod authorize;
-mod ddl;
+pub(crate) mod ddl;
 mod defaults;
 mod dml;
 mod expr;

@@ -81,7 +81,7 @@ pub fn check_nondeterministic_keys(catalog: &Catalog) -> Result<(), SqlError> {
     let keys = |columns: &[usize]| Vec::from_iter(columns.iter().copied().map(IndexColumn::ascending));
     for table in catalog.tables() {
         check(table, &keys(table.primary_key()), "primary keys")
-            .map_err(|error| error.hint("Use UNIQUE and NOT NULL."))?;
+            .map_err(|error| error.hint("Drop the primary key, and add it again with the new collation."))?;
         table.partition_key().map_or(Ok(()), |key| check(table, &key.columns, "partition keys"))?;
         // Under the key's own collation, values that a unique index considers equal could be in different partitions.
         if let Some(key) = table.partition_key().filter(|_| table.indexes.iter().any(|index| index.unique)) {

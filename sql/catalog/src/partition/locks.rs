@@ -14,7 +14,7 @@ use cairn_sql_types::{Datum, SqlError};
 use cairn_txn::{Conflict, EngineError, Isolation, Lock, Shard, TableLockMode, TableLockTag, Txn, TxnError, Wait};
 
 use super::{KeyName, Restriction};
-use crate::changes::{compatible_table, has_exclusive_change, is_visible};
+use crate::changes::{compatible_table, has_exclusive_change, is_visible, unharmed_table};
 use crate::schema::{Distribution, Oid, Table};
 use crate::snapshot::Catalog;
 use crate::spaces::{COUNTERS, table_lock_key};
@@ -38,7 +38,8 @@ pub fn lock(
         return Err(TxnError::Serialization(Conflict::ConcurrentUpdate));
     }
     let at = txn.snapshot();
-    let keeps_snapshot = compatible_table(catalog, table.oid, at).is_some()
+    let usable_table = if txn.isolation() == Isolation::RepeatableRead { unharmed_table } else { compatible_table };
+    let keeps_snapshot = usable_table(catalog, table.oid, at).is_some()
         && (mode != TableLockMode::RowExclusive || table.indexes.iter().all(|index| is_visible(index, at)));
     match keeps_snapshot {
         true => tag(catalog, table.oid).lock_at_snapshot(shard, txn, mode, Wait::Wait),

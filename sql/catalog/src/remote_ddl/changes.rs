@@ -171,7 +171,7 @@ impl Changed<'_> {
 
     fn columns(&self, after: RemoteSchema<'_>, values: &BTreeMap<(Oid, usize), InitialValue>, changes: &mut Changes) {
         let alter = |action: String| format!("ALTER TABLE {} {action}", after.name(self.is));
-        let (mut first, mut types, mut last) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut first, mut dropped, mut types, mut last) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         for (at, is) in self.is.columns.iter().enumerate() {
             let was = self.was.columns.get(at);
             let name = quote_ident(&is.name);
@@ -182,7 +182,7 @@ impl Changed<'_> {
             // The remote column's default and NOT NULL state after it has been added, renamed or retyped.
             let (default, not_null) = match was {
                 Some(was) if is.dropped && !was.dropped => {
-                    first.push(format!("DROP COLUMN IF EXISTS {} CASCADE", quote_ident(&was.name)));
+                    dropped.push(format!("DROP COLUMN IF EXISTS {} CASCADE", quote_ident(&was.name)));
                     continue;
                 }
                 _ if is.dropped => continue,
@@ -211,8 +211,8 @@ impl Changed<'_> {
                 _ => {}
             }
         }
-        // Change all types in one command, because each USING expression may read the old values of any column.
-        let types = (!types.is_empty()).then(|| types.join(", "));
+        // One command drops columns and changes all types, because each USING expression may read any old value.
+        let types = Some([dropped, types].concat().join(", ")).filter(|actions| !actions.is_empty());
         changes.columns.extend(first.into_iter().chain(types).chain(last).map(alter));
     }
 

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use cairn_base::SpaceId;
-use cairn_sql_binder::ddl::AlterTable;
+use cairn_sql_binder::ddl::{AlterTable, provisional_index_oid};
+use cairn_sql_binder::partition::PartitionAction;
+use cairn_sql_binder::tree::Expr;
 use cairn_sql_catalog::comment::class;
 use cairn_sql_catalog::expiry::EXPIRES;
-use cairn_sql_catalog::notes::ColumnNotes;
-use cairn_sql_catalog::schema::{Check, Column, Distribution, Table, TableKey, TableKind};
+use cairn_sql_catalog::notes::{ColumnNotes, ReplicaIdentity};
+use cairn_sql_catalog::schema::{Check, Column, Distribution, ForeignKey, Table, TableKey, TableKind};
 use cairn_sql_catalog::sharding::{BucketMap, BucketPlacement, can_shard_by};
 use cairn_sql_catalog::spaces::engine_options;
 use cairn_sql_catalog::{Oid, check_text};
@@ -20,10 +22,72 @@ use cairn_sql_types::{Datum, SqlError, SqlState};
 use crate::ddl::depend::Dependents;
 use crate::ddl::{DdlContext, DdlResult, stop_from_catalog_error};
 
+/// Returns an action that names an index by its real OID, if one of the statement's `actions` has created that index.
+fn with_real_index(table: &Table, action: &AlterTable, actions: &[AlterTable]) -> Option<AlterTable> {
+    let real = |oid: Oid| {
+        let (_, creator) = actions.iter().enumerate().find(|(at, _)| provisional_index_oid(*at) == oid)?;
+        let name = match if let AlterTable::Partition(PartitionAction::Only(own)) = creator { own } else { creator } {
+            AlterTable::AddPrimaryKey { name, .. } | AlterTable::AddKeyUsing { name, .. } => name.as_str(),
+            AlterTable::AddUnique(index) => &index.name,
+            _ => return None,
+        };
+        match &table.key {
+            TableKey::Primary { oid, name: own, .. } if **own == *name => Some(*oid),
+            _ => table.indexes.iter().find(|index| *index.name == *name).map(|index| index.oid),
+        }
+    };
+    match action {
+        AlterTable::Partition(PartitionAction::Only(own)) => {
+            with_real_index(table, own, actions).map(|own| AlterTable::Partition(PartitionAction::Only(Box::new(own))))
+        }
+        AlterTable::ClusterOn(Some(index)) => Some(AlterTable::ClusterOn(Some(real(*index)?))),
+        AlterTable::SetReplicaIdentity(ReplicaIdentity::Index(index)) => {
+            Some(AlterTable::SetReplicaIdentity(ReplicaIdentity::Index(real(Oid(*index))?.0)))
+        }
+        _ => None,
+    }
+}
+
+/// Returns whether the rows of every older snapshot satisfy the definition that an action leaves, unless it rewrites
+/// them. The planner relies on constraints, so the action must add none.
+fn admits_old_rows(table: &Table, action: &AlterTable) -> bool {
+    match action {
+        AlterTable::AddColumn { column, .. } => {
+            let has_value = matches!(&column.default_expr, Some(Expr::Const(value, _)) if !value.is_null());
+            has_value || !column.not_null && column.domain.is_none()
+        }
+        AlterTable::SetTypes { columns, .. } => columns.iter().all(|new| new.compares_like(&table.columns[new.column])),
+        AlterTable::AddCheck(check) => check.not_valid,
+        AlterTable::DropColumn { .. }
+        | AlterTable::RenameColumn { .. }
+        | AlterTable::SetDefault { .. }
+        | AlterTable::SetNotNull { not_null: false, .. }
+        | AlterTable::DropConstraint { .. }
+        | AlterTable::RenameConstraint { .. }
+        | AlterTable::SetIdentity { .. }
+        | AlterTable::DropIdentity { .. }
+        | AlterTable::TuneColumn { .. } => true,
+        _ => false,
+    }
+}
+
+/// Returns the OID and name of each key of a table that can serve a foreign key to it.
+fn referenceable_keys<'t>(table: &'t Table, key: &ForeignKey) -> impl Iterator<Item = (Oid, &'t str)> {
+    let primary = match &table.key {
+        TableKey::Primary { oid, name, columns } if key.references(columns) => Some((*oid, &**name)),
+        _ => None,
+    };
+    let immediate = table.indexes.iter().filter(|own| !own.deferral.is_deferrable());
+    let matching = immediate.filter(|own| own.key().is_some_and(|columns| key.references(&columns)));
+    matching.map(|own| (own.oid, &*own.name)).chain(primary)
+}
+
 impl DdlContext<'_> {
-    /// Executes one action of ALTER TABLE.
-    pub(crate) fn alter_table(&mut self, oid: Oid, action: &AlterTable) -> DdlResult {
+    /// Executes one of the `actions` of an ALTER TABLE.
+    pub(crate) fn alter_table(&mut self, oid: Oid, action: &AlterTable, actions: &[AlterTable]) -> DdlResult {
         let table = self.table(oid)?;
+        let resolved = with_real_index(&table, action, actions);
+        let action = resolved.as_ref().unwrap_or(action);
         match table.is_in_partition_tree() && !self.is_participant {
             true => self.alter_in_tree(&table, action)?,
             false if cairn_sql_catalog::inheritance::is_in_hierarchy(self.catalog(), &table) => {
@@ -35,6 +99,9 @@ impl DdlContext<'_> {
     }
 
     pub(crate) fn alter(&mut self, table: &Arc<Table>, action: &AlterTable) -> Result<(), Stop> {
+        if admits_old_rows(table, action) {
+            self.edit.admit_old_rows(table);
+        }
         match action {
             AlterTable::Owner(owner) => self.change_owner(class::RELATION, table.oid, *owner),
             AlterTable::Partition(action) => self.alter_partitions(table, action),
@@ -443,9 +510,16 @@ impl DdlContext<'_> {
         for (other, oid) in &table.referenced_by {
             let other = self.table(*other)?;
             let Some(key) = other.foreign_keys.iter().find(|key| key.oid == *oid) else { continue };
-            let indexes = table.indexes.iter().filter(|own| own.key().is_some_and(|own| key.references(&own)));
-            let is_only_key = indexes.count() + usize::from(key.references(table.primary_key())) == 1;
-            if key.target_columns != columns && !(key.references(columns) && is_only_key && !self.is_participant) {
+            // Of several keys on its columns, a foreign key depends on the primary key and on the oldest. A shard may
+            // have created them in another order, so there it goes only with the last.
+            let is_primary = matches!(&table.key, TableKey::Primary { name: own, .. } if **own == *name);
+            let mut keys = referenceable_keys(table, key);
+            let depends = match self.is_participant {
+                true => key.target_columns == columns && keys.all(|(_, own)| own == name),
+                false if is_primary => key.references(columns),
+                false => keys.min().is_some_and(|(_, oldest)| oldest == name),
+            };
+            if !depends {
                 continue;
             }
             if !cascade {

@@ -56,7 +56,11 @@ impl DdlContext<'_> {
         sequence: &Sequence,
         restart: Option<i64>,
     ) -> Result<(), Stop> {
-        self.change_sequence(sequence, restart)?;
+        // An earlier action may have created or restarted the sequence.
+        let owned = self.owned_sequences(table.oid, Some(column));
+        let now = owned.iter().filter_map(|oid| self.catalog().sequence(*oid)).find(|own| own.name == sequence.name);
+        let Sequence { oid, place, owned_by, .. } = *now.map_or(sequence, |own| &**own);
+        self.change_sequence(&Sequence { oid, place, owned_by, ..sequence.clone() }, restart)?;
         self.put_identity(table, column, Some(identity))
     }
 

@@ -92,7 +92,7 @@ impl DdlContext<'_> {
         let mut changed = (**table).clone();
         let at = changed.indexes.iter().position(|existing| existing.oid == index);
         let at = at.ok_or_else(|| Stop::Error(SqlError::internal("index is missing from the catalog")))?;
-        if primary && !deferral.is_deferrable() && changed.indexes[at].include.is_empty() {
+        if primary && !deferral.is_deferrable() && changed.indexes[at].can_be_row_key() {
             // Rewrite the table in key order, as if it had been created with this primary key.
             let index = changed.indexes.remove(at);
             self.edit.drop_space(index.space).map_err(stop_from_catalog_error)?;

@@ -367,9 +367,11 @@ async fn try_local_ddl(
             let written = backend.with_txn(|_, txn| txn.write_bytes());
             let actions = Box::pin(row_calls::evaluate_defaults(backend, prepared, table, actions, deadline)).await?;
             let has_effects = written != backend.with_txn(|_, txn| txn.write_bytes());
+            let actions = &actions;
             let change = |action| {
                 move |context: &mut DdlContext<'_>| {
-                    checks::without_recursive_type(context.alter_table(table.oid, action)?, context.catalog(), ddl)
+                    let tag = context.alter_table(table.oid, action, actions)?;
+                    checks::without_recursive_type(tag, context.catalog(), ddl)
                 }
             };
             let changes: Vec<_> = actions.iter().map(change).collect();

@@ -3,8 +3,10 @@
 
 use std::sync::Arc;
 
+use cairn_sql_binder::Binder;
 use cairn_sql_binder::ddl::{AlterTable, NewColumn, NewType};
 use cairn_sql_catalog::functions::constraint_by_name;
+use cairn_sql_catalog::notes::ColumnNotes;
 use cairn_sql_catalog::partition::ColumnMap;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_exec::plan::prepare;
@@ -180,16 +182,28 @@ pub(super) fn action_for_partition(
     let mut action = action.clone();
     match &mut action {
         AlterTable::AddColumn { column, exists: false } => adapt_new_column(ddl, column, map)?,
+        AlterTable::SetDefault { column, .. } | AlterTable::SetNotNull { column, not_null: false }
+            if map.partition.columns[map.position(*column)].identity.is_some() =>
+        {
+            let (column, table) = (&map.parent.columns[*column].name, &map.partition.name);
+            let message = format!("column \"{column}\" of relation \"{table}\" is an identity column");
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).into());
+        }
         AlterTable::DropColumn { column: Some(column), .. }
         | AlterTable::RenameColumn { column, .. }
         | AlterTable::SetDefault { column, .. }
         | AlterTable::SetNotNull { column, .. }
         | AlterTable::DropExpression { column }
         | AlterTable::TuneColumn { column, .. } => *column = map.position(*column),
-        AlterTable::SetTypes { rel, columns, sequences, .. } => {
-            for NewType { column, value, .. } in columns {
+        AlterTable::SetTypes { rel, columns, checks, sequences } => {
+            for NewType { column, value, notes, .. } in columns.iter_mut() {
                 (*column, *value) = (map.position(*column), value.clone().over_partition(*rel, map)?);
+                let own = map.partition.columns[*column].notes.clone();
+                *notes = ColumnNotes { collation: notes.collation, storage: None, compression: None, ..own };
             }
+            // The partition can have its own defaults, indexes and constraints.
+            let mut binder = Binder::new(ddl.catalog(), ddl.bind, ddl.eval, Vec::new());
+            *checks = binder.check_type_changes(&*ddl.table(map.partition.oid)?, columns)?;
             sequences.clear();
         }
         AlterTable::SetReferences(_) => {}

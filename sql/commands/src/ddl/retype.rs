@@ -1,16 +1,16 @@
-//! ALTER COLUMN TYPE. The table and its indexes are rewritten unless the stored values remain valid.
+//! ALTER COLUMN TYPE. The table is rewritten unless its rows and their keys remain valid. Even then, the indexes and
+//! constraints on a column whose values compare differently are rebuilt and validated.
 
 use std::sync::Arc;
 
 use cairn_sql_binder::Binder;
-use cairn_sql_binder::ddl::NewType;
+use cairn_sql_binder::ddl::{Indexes, NewType, check_foreign_key_types};
 use cairn_sql_binder::tree::RelId;
 use cairn_sql_catalog::schema::{Relation, Sequence, Table};
 use cairn_sql_exec::plan::prepare;
 use cairn_sql_short::Stop;
 use cairn_sql_short::ddl::{NewValues, Task};
-use cairn_sql_types::resolve::operator;
-use cairn_sql_types::{SqlError, SqlState, TypeId};
+use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
 use crate::ddl::views::{routine_uses, view_uses, views_near_column};
 use crate::ddl::{DdlContext, stop_from_catalog_error};
@@ -30,13 +30,10 @@ impl DdlContext<'_> {
             }
             self.check_no_view_uses(table, new.column)?;
             self.check_no_policy_uses(table, new.column)?;
+            check_no_trigger_uses(table, new)?;
         }
         let mut changed = (**table).clone();
-        for new in columns {
-            changed.columns[new.column].ty = new.ty;
-            changed.columns[new.column].domain = None;
-            changed.columns[new.column].notes = new.notes.clone();
-        }
+        columns.iter().for_each(|new| new.apply_to(&mut changed.columns[new.column]));
         self.rebind_indexes(table, &mut changed, columns)?;
         let anew = |name: &str| checks.iter().find(|(check, _)| check == name).map(|(_, text)| text.as_str());
         for check in &mut changed.checks {
@@ -48,33 +45,19 @@ impl DdlContext<'_> {
             self.sequences.push((sequence.oid, sequence.place));
             self.edit.put_sequence(sequence.clone()).map_err(stop_from_catalog_error)?;
         }
-        if columns.iter().all(|new| new.keeps) {
-            changed.layout = Table::layout_of(&changed.columns);
-            self.edit.put_table(changed).map_err(stop_from_catalog_error)?;
-            return self.check_keys(table, columns).map(drop);
+        let keeps_rows = columns.iter().all(|new| new.keeps && keeps_row_keys(table, new));
+        let new = match keeps_rows {
+            true => relabel_columns(self, table, changed, columns)?,
+            false => convert_rows(self, table, changed, rel, columns)?,
+        };
+        let foreign_keys = self.check_keys(table, columns)?;
+        if columns.iter().all(|new| new.compares_like(&table.columns[new.column])) {
+            return Ok(());
         }
-        // The rewrite stores every column, so no missing values remain.
-        changed.columns.iter_mut().for_each(|column| column.missing = None);
-        changed.layout = Table::layout_of(&changed.columns);
-        for at in 0..changed.indexes.len() {
-            let mut index = (*changed.indexes[at]).clone();
-            index.sort_keys = self.catalog().sort_keys_for(&changed, &index);
-            if index.has_entries() {
-                self.choose_index_format(&mut index, &changed);
-            }
-            changed.indexes[at] = Arc::new(index);
-        }
-        self.give_new_spaces(&mut changed)?;
-        let new = self.edit.put_table(changed).map_err(stop_from_catalog_error)?;
-        let values = columns.iter().map(|new| (new.column, new.value.clone())).collect();
-        let changes = NewValues { rel, values };
-        let spaces = table.spaces().collect();
-        self.tasks.push(Task::RetypeRows { old: table.clone(), new: new.clone(), changes, spaces });
         for check in new.checks.iter().filter(|check| anew(&check.name).is_some() && !check.not_valid) {
             self.tasks.push(Task::Check { table: new.clone(), check: check.clone() });
         }
-        let again = self.check_keys(table, columns)?;
-        self.tasks.extend(again);
+        self.tasks.extend(foreign_keys);
         Ok(())
     }
 
@@ -148,26 +131,93 @@ impl DdlContext<'_> {
     }
 }
 
+/// Stores a definition under which the existing rows are valid, and rebuilds the indexes that are not.
+fn relabel_columns(
+    ddl: &mut DdlContext<'_>,
+    old: &Table,
+    mut changed: Table,
+    columns: &[NewType],
+) -> Result<Arc<Table>, Stop> {
+    for new in columns {
+        let missing = &mut changed.columns[new.column].missing;
+        *missing = missing.take().map(|value| relabel(value, new.ty.id));
+    }
+    changed.layout = Table::layout_of(&changed.columns);
+    let table = ddl.edit.put_table(changed).map_err(stop_from_catalog_error)?;
+    for index in &old.indexes {
+        if columns.iter().any(|new| index.uses(old, new.column) && !new.compares_like(&old.columns[new.column])) {
+            ddl.reindex(&Indexes { table: table.clone(), only: Some(index.oid) })?;
+        }
+    }
+    ddl.table(table.oid)
+}
+
+/// Rewrites the table and all its indexes.
+fn convert_rows(
+    ddl: &mut DdlContext<'_>,
+    table: &Arc<Table>,
+    mut changed: Table,
+    rel: RelId,
+    columns: &[NewType],
+) -> Result<Arc<Table>, Stop> {
+    // The rewrite stores every column, so no missing values remain.
+    changed.columns.iter_mut().for_each(|column| column.missing = None);
+    changed.layout = Table::layout_of(&changed.columns);
+    for at in 0..changed.indexes.len() {
+        let mut index = (*changed.indexes[at]).clone();
+        index.sort_keys = ddl.catalog().sort_keys_for(&changed, &index);
+        if index.has_entries() {
+            ddl.choose_index_format(&mut index, &changed);
+        }
+        changed.indexes[at] = Arc::new(index);
+    }
+    ddl.give_new_spaces(&mut changed)?;
+    let new = ddl.edit.put_table(changed).map_err(stop_from_catalog_error)?;
+    let values = columns.iter().map(|new| (new.column, new.value.clone())).collect();
+    let changes = NewValues { rel, values };
+    let spaces = table.spaces().collect();
+    ddl.tasks.push(Task::RetypeRows { old: table.clone(), new: new.clone(), changes, spaces });
+    Ok(new)
+}
+
+/// Returns whether the keys of the rows stay the same when a column keeps its bytes. Those of `citext` and `char(n)`
+/// are normalized.
+fn keeps_row_keys(table: &Table, new: &NewType) -> bool {
+    let types = [table.columns[new.column].ty.id, new.ty.id];
+    types[0] == types[1]
+        || !table.primary_key().contains(&new.column)
+        || !types.iter().any(|ty| matches!(*ty, TypeId::CITEXT | TypeId::BPCHAR))
+}
+
+/// Returns the value of type `ty` that is stored as the same bytes.
+fn relabel(value: Datum, ty: TypeId) -> Datum {
+    match (value, ty) {
+        (Datum::Timestamp(micros), TypeId::TIMESTAMPTZ) => Datum::Timestamptz(micros),
+        (Datum::Timestamptz(micros), TypeId::TIMESTAMP) => Datum::Timestamp(micros),
+        (Datum::Packed(_, bytes), _) => Datum::Packed(ty, bytes),
+        (value, _) => value,
+    }
+}
+
+/// Fails with 0A000 if a trigger names the column. SET EXPRESSION, which converts it to its own type, is allowed.
+fn check_no_trigger_uses(table: &Table, new: &NewType) -> Result<(), SqlError> {
+    let column = &table.columns[new.column];
+    let sets_expression = column.generated && !new.keeps && new.ty == column.ty;
+    let Some(trigger) = table.triggers.iter().find(|own| !sets_expression && own.uses(table, new.column)) else {
+        return Ok(());
+    };
+    let detail = format!("trigger {} on table {} depends on column \"{}\"", trigger.name, table.name, column.name);
+    Err(SqlError::unsupported_message("cannot alter type of a column used in a trigger definition").detail(detail))
+}
+
 fn check_comparable(
     name: &str,
     (from, from_columns): (&Table, &[usize]),
     (to, to_columns): (&Table, &[usize]),
-) -> Result<(), Stop> {
-    for (referencing, other) in from_columns.iter().zip(to_columns) {
-        let (referencing, other) = (&from.columns[*referencing], &to.columns[*other]);
-        let (from_type, to_type): (TypeId, TypeId) = (referencing.ty.id, other.ty.id);
-        if operator("=", Some(to_type), from_type).is_ok() {
-            continue;
-        }
-        let message = format!("foreign key constraint \"{name}\" cannot be implemented");
-        let detail = format!(
-            "Key columns \"{}\" and \"{}\" are of incompatible types: {} and {}.",
-            referencing.name,
-            other.name,
-            from_type.sql_name(),
-            to_type.sql_name()
-        );
-        return Err(Stop::Error(SqlError::new(SqlState::DATATYPE_MISMATCH, message).detail(detail)));
-    }
-    Ok(())
+) -> Result<(), SqlError> {
+    from_columns.iter().zip(to_columns).try_for_each(|(referencing, other)| {
+        let [referencing, other] =
+            [&from.columns[*referencing], &to.columns[*other]].map(|own| (&*own.name, own.ty.id));
+        check_foreign_key_types(name, referencing, other)
+    })
 }

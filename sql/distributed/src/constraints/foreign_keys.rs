@@ -516,9 +516,10 @@ pub(crate) async fn validate_new_foreign_keys(
         }
         AlterTable::AddForeignKey(new) => *new.name == *key.name,
         AlterTable::ValidateConstraint { name } => own.oid == altered.oid && **name == *key.name,
-        AlterTable::SetTypes { columns, .. } => columns.iter().filter(|new| !new.keeps).any(|new| {
-            own.oid == altered.oid && key.columns.contains(&new.column)
-                || key.target == altered.oid && key.target_columns.contains(&new.column)
+        AlterTable::SetTypes { columns, .. } => columns.iter().any(|new| {
+            !new.compares_like(&table.columns[new.column])
+                && (own.oid == altered.oid && key.columns.contains(&new.column)
+                    || key.target == altered.oid && key.target_columns.contains(&new.column))
         }),
         _ => false,
     };

@@ -54,7 +54,9 @@ pub(crate) async fn detach_misplaced_tables(
         let Some(was) = before.table(table.oid) else { continue };
         let has_changed = |at: &usize| {
             let (was, is) = (was.columns.get(*at), &table.columns[*at]);
-            was.is_some_and(|was| is.dropped || was.ty.id != is.ty.id) || is_rewritten(table, *at)
+            let are_texts = |types: [TypeId; 2]| types.iter().all(|ty| matches!(*ty, TypeId::TEXT | TypeId::VARCHAR));
+            was.is_some_and(|was| is.dropped || was.ty.id != is.ty.id && !are_texts([was.ty.id, is.ty.id]))
+                || is_rewritten(table, *at)
         };
         if was.spread.is_some() && distribution_columns(table).iter().any(has_changed) {
             let left = distribution_columns(table).iter().copied().filter(|at| !table.columns[*at].dropped).collect();

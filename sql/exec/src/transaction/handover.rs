@@ -165,6 +165,7 @@ impl TransactionImage {
             chained: _, savepoints: _, deferrals: _, plugin_digests: _,
             // Only statements on the catalog shard set these.
             has_forced_access: _, is_plain_read: _, catalog: _, past: _, shared: _, temporary: _,
+            has_shared_snapshot: _,
             sequences: _, suspended_reads: _, numbered_views: _, deferred_triggers: _,
             durable_index: _, memory: _, on_demand: _, merged_catalog: _, shared_base: _, ddl_bound_to: _,
         } = active;

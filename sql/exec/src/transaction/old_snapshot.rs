@@ -6,15 +6,17 @@
 use std::sync::Arc;
 
 use cairn_sql_binder::tree::Statement;
-use cairn_sql_catalog::changes::{compatible_table, is_visible};
+use cairn_sql_catalog::changes::{compatible_table, is_visible, unharmed_table};
 use cairn_sql_catalog::inheritance::is_in_hierarchy;
+use cairn_sql_catalog::partition::locks::is_used_by_shards;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::{Catalog, Oid};
-use cairn_txn::{TableLockMode, Timestamp};
+use cairn_txn::{Isolation, TableLockMode, Timestamp};
 
 use crate::backend::Backend;
 use crate::plan::prepared::Prepared;
 use crate::transaction::partition_locks::locks_on_access;
+use crate::transaction::state::isolation_of;
 
 /// The snapshot of such a statement, and its newer catalog.
 pub(crate) struct OldSnapshot {
@@ -22,6 +24,18 @@ pub(crate) struct OldSnapshot {
     catalog: Arc<Catalog>,
     /// Whether the statement checks each local partition when it reaches it.
     locks_on_access: bool,
+    /// Whether it also ignores the harmless changes of local tables.
+    ignores_harmless_changes: bool,
+}
+
+/// Returns whether the transaction is a client's own at REPEATABLE READ. One that copies a table at a shared snapshot
+/// applies the later changes afterwards, including the DDL, so it needs the definition of that time.
+#[cold]
+fn ignores_harmless_changes(backend: &Backend) -> bool {
+    let Some(active) = backend.state.active_ref() else { return false };
+    isolation_of(active.isolation) == Isolation::RepeatableRead
+        && !active.has_shared_snapshot
+        && !backend.is_participant()
 }
 
 impl OldSnapshot {
@@ -34,6 +48,7 @@ impl OldSnapshot {
             at,
             catalog: backend.catalog(),
             locks_on_access: locks_on_access(&backend.core, &backend.activity),
+            ignores_harmless_changes: ignores_harmless_changes(backend),
         })
     }
 
@@ -49,7 +64,9 @@ impl OldSnapshot {
     }
 
     fn compatible_table(&self, table: Oid) -> Option<&Arc<Table>> {
+        let is_local = |table: &&Arc<Table>| self.ignores_harmless_changes && !is_used_by_shards(&self.catalog, table);
         compatible_table(&self.catalog, table, self.at)
+            .or_else(|| unharmed_table(&self.catalog, table, self.at).filter(is_local))
             .filter(|table| self.covered_partitions(table).iter().all(|own| own.rewritten_at <= self.at))
     }
 

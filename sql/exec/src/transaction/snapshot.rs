@@ -34,6 +34,7 @@ pub fn import_snapshot(backend: &mut Backend, name: &str) -> Result<(), SqlError
 
     let is_imported = process.is_none_or(|process| core.layers.remote.has_exported_snapshot(&core, process))
         && core.with_shard(|shard| shard.import_snapshot(&mut active.txn, snapshot)).map_err(txn_error)?;
+    active.has_shared_snapshot = is_imported;
     backend.remote.import_remote_snapshot(backend, process);
     match is_imported {
         true => Ok(()),

@@ -65,6 +65,9 @@ pub struct ActiveTransaction {
     pub is_plain_read: bool,
     /// Whether a statement has run, which fixes the transaction's modes.
     pub(crate) has_run_statement: bool,
+    /// Whether it has imported its snapshot, or that of a new replication slot.
+    #[doc(hidden)]
+    pub has_shared_snapshot: bool,
     /// The private catalog of a transaction with DDL.
     pub catalog: Option<Arc<Catalog>>,
     /// The version of a private catalog, and the result of its last merge with the committed one.
@@ -255,6 +258,7 @@ impl ActiveTransaction {
             chained: false,
             is_plain_read: false,
             has_run_statement: false,
+            has_shared_snapshot: false,
             catalog: None,
             merged_catalog: RefCell::default(),
             shared_base: None,

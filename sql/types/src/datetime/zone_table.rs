@@ -74,6 +74,10 @@ impl ZoneTable {
         self.name
     }
 
+    pub(super) fn is_always_utc(&self) -> bool {
+        self.seasons.iter().all(|season| season.offset == 0) && !matches!(self.after, AfterLastTransition::Rules(_))
+    }
+
     /// Returns the local time type in effect at `instant`, given in seconds since 1970.
     pub fn at(&self, instant: i64) -> &LocalTimeType {
         let next = self.transitions.partition_point(|(from, _)| *from <= instant);

@@ -29,6 +29,16 @@ impl Zone {
         Self::Fixed(offset)
     }
 
+    /// Returns whether local time equals UTC at every instant.
+    #[doc(hidden)]
+    pub fn is_always_utc(&self) -> bool {
+        match self {
+            Self::Fixed(offset) => *offset == 0,
+            Self::Named(table) => table.is_always_utc(),
+            Self::Rules(_) => false,
+        }
+    }
+
     /// Returns the local time type at an instant, or `None` for a fixed offset.
     fn local_time_type_at(&self, instant: i64) -> Option<&LocalTimeType> {
         let seconds = instant.div_euclid(SECOND) + UNIX_EPOCH_SECONDS;

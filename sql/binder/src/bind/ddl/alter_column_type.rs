@@ -3,14 +3,18 @@
 
 use cairn_sql_catalog::check_text;
 use cairn_sql_catalog::notes::ColumnNotes;
+use cairn_sql_catalog::schema::{Column, Table};
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::kernel::CastContext;
 use cairn_sql_types::type_name::format_type;
 use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 
-use super::alter_table::{AlterTableState, existing_column};
+use super::alter_state::AlterTableState;
+use super::alter_table::existing_column;
+use super::choose_name::UsedNames;
 use super::column_options::column_collation_override;
-use super::constraints::{bind_check_constraint, check_btree_indexable, first_subquery_pos};
+use super::constraints::{KeyColumn, bind_check_constraint, check_btree_indexable, first_subquery_pos};
+use super::conversion::keeps_bytes;
 use super::generated::bind_over_columns;
 use super::identity::identity_sequence;
 use super::index::check_retyped_key;
@@ -18,10 +22,10 @@ use super::sequence::apply_sequence_options;
 use crate::bind::defaults::{bind_default, unaliased_table_scope};
 use crate::bind::expr::bind_expr;
 use crate::bind::expr::coerce::{LocatedExpr, try_coerce};
-use crate::bind::types::resolve_type;
+use crate::bind::types::{base_type, resolve_type};
 use crate::bind::{Binder, Clause, error_at, type_name};
 use crate::ddl::{AlterTable, NewType};
-use crate::tree::{Expr, RelId};
+use crate::tree::Expr;
 use cairn_sql_parser::ast::ddl::{Attributes, Constraint, ConstraintKind, KeyOptions, SequenceOption};
 use cairn_sql_parser::ast::{self, Name, ObjectName, TypeName};
 
@@ -35,18 +39,24 @@ pub(super) fn add_type_change(
     collation: Option<&ObjectName>,
     using: Option<&ast::Expr>,
 ) -> Result<(), SqlError> {
-    let table = altered.table.clone();
+    let table = altered.original.clone();
     let index = existing_column(altered, column)?;
-    if altered.retyped.iter().any(|known| known.column == index) {
+    let definition = &table.columns[index];
+    let earlier = altered.retyped.iter().position(|known| known.column == index).map(|at| altered.retyped.remove(at));
+    if earlier.as_ref().is_some_and(|own| own.ty != definition.ty || own.ty.said.domain != definition.domain) {
         let message = format!("cannot alter type of column \"{}\" twice", column.text);
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
-    let ty = resolve_type(binder, ty).map_err(cairn_sql_parser::position::strip)?;
-    if ty.id.is_domain() {
-        return Err(SqlError::unsupported("ALTER COLUMN TYPE to a domain"));
+    let declared = resolve_type(binder, ty).map_err(cairn_sql_parser::position::strip)?;
+    let (ty, domain) = base_type(binder, declared)?;
+    if definition.identity.is_some() && !matches!(declared.id, TypeId::INT2 | TypeId::INT4 | TypeId::INT8) {
+        let message = "identity column type must be smallint, integer, or bigint";
+        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
     let collation = match collation {
-        Some(collation) => column_collation_override(binder, &collation.parts, ty)?,
+        Some(collation) => {
+            column_collation_override(binder, &collation.parts, binder.catalog.annotated_type(ty, domain, None))?
+        }
         None => None,
     };
     if matches!(ty.id, TypeId::RECORD | TypeId::VOID | TypeId::UNKNOWN) {
@@ -54,7 +64,6 @@ pub(super) fn add_type_change(
         return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
     }
     check_no_key_of_type(binder, "table", &table.name, table.row_type())?;
-    let definition = &table.columns[index];
     if definition.generated && using.is_some() {
         let message = "cannot specify USING when altering type of generated column";
         return Err(SqlError::new(SqlState::of(b"42611"), message)
@@ -75,17 +84,13 @@ pub(super) fn add_type_change(
             bound
         }
     };
-    let value = try_coerce(binder, value, ty, CastContext::Assignment)?;
-    let value = value.ok_or_else(|| no_cast(column, ty, using.is_some()))?;
-    // Another locale changes sort keys, and the results of checks and index expressions.
-    let linguistic = |oid: Option<u32>| oid.filter(|oid| binder.catalog.has_locale(*oid));
-    let keeps = linguistic(collation) == linguistic(binder.catalog.column_type(definition).said.collation.oid())
-        && is_binary_compatible(&value, (altered.rel, index), definition.ty, ty);
-    let known = &mut altered.columns[index];
-    (known.ty, known.domain) = (ty, None);
-    known.notes = ColumnNotes { collation, storage: None, compression: None, ..std::mem::take(&mut known.notes) };
-    let notes = known.notes.clone();
-    altered.retyped.push(NewType { column: index, ty, value, keeps, notes });
+    // A value that has the domain already needs no check.
+    let is_checked = using.is_none() && domain.is_some() && domain == definition.domain;
+    let value = try_coerce(binder, value, if is_checked { ty } else { declared }, CastContext::Assignment)?;
+    let value = value.ok_or_else(|| no_cast(column, declared, using.is_some()))?;
+    let keeps = keeps_bytes(binder, &value, (altered.rel, index));
+    let notes = ColumnNotes { collation, storage: None, compression: None, ..definition.notes.clone() };
+    altered.retyped.push(NewType { column: index, ty: ty.of_domain(domain), value, keeps, notes });
     Ok(())
 }
 
@@ -103,91 +108,95 @@ pub(super) fn check_no_key_of_type(binder: &Binder<'_>, kind: &str, name: &str, 
     Ok(())
 }
 
-/// Combines the queued type changes into one action, after checking the defaults, keys and constraints that they
-/// affect.
+/// Combines the queued type changes into one action, which follows the drops in `bound`.
 pub(super) fn finish_type_changes(
     binder: &mut Binder<'_>,
     altered: &mut AlterTableState,
-) -> Result<AlterTable, SqlError> {
+    bound: &mut Vec<AlterTable>,
+) -> Result<(), SqlError> {
     let columns = std::mem::take(&mut altered.retyped);
-    let table = altered.table.clone();
     let mut sequences = Vec::new();
     for new in &columns {
-        let definition = &table.columns[new.column];
-        let keys = altered.keys.all.iter().flat_map(|key| &key.columns).copied();
-        let kept = table.indexes.iter().filter(|index| index.method.has_entries() && !index.is_exclusion());
-        let plain = kept.flat_map(|index| &index.columns).filter_map(|column| column.column());
-        if keys.chain(plain).any(|column| column == new.column) {
-            check_btree_indexable(new.ty.id)?;
-        }
-        for index in table.indexes.iter().filter(|index| !index.method.has_entries() && !index.is_exclusion()) {
-            for key in index.columns.iter().filter(|key| key.column() == Some(new.column)) {
-                check_retyped_key(index.method, key, new.ty.id)?;
-            }
-        }
-        if let Some(user) = dependent_generated_column(altered, &definition.name) {
-            let message = "cannot alter type of a column used by a generated column";
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-                .detail(format!("Column \"{}\" is used by generated column \"{user}\".", definition.name)));
-        }
+        let definition = &altered.table.columns[new.column];
+        existing_column(altered, &Name { text: (*definition.name).into(), pos: 0 })?;
         if definition.identity.is_some() {
-            if !matches!(new.ty.id, TypeId::INT2 | TypeId::INT4 | TypeId::INT8) {
-                let message = "identity column type must be smallint, integer, or bigint";
-                return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
-            }
-            let sequence = identity_sequence(binder, table.oid, new.column)?;
+            let sequence = identity_sequence(binder, altered.table.oid, new.column)?;
             sequences.push(retyped_sequence(binder, (*sequence).clone(), new.ty.id)?);
-        } else if let Some(text) = &definition.default {
-            let what = if definition.generated { "generation expression" } else { "default" };
-            check_default(binder, text, new.ty, definition.generated.then_some(altered as &AlterTableState)).map_err(
-                |_| {
-                    let message = format!(
-                        "{what} for column \"{}\" cannot be cast automatically to type {}",
-                        definition.name,
-                        type_name(new.ty.id)
-                    );
-                    SqlError::new(SqlState::DATATYPE_MISMATCH, message)
-                },
-            )?;
         }
     }
-    let mut checks = Vec::new();
-    for check in &table.checks {
-        let stays = altered.used_names.constraints.iter().any(|name| **name == *check.name);
-        if stays && columns.iter().any(|new| check_text::uses(&check.expression, &table.columns[new.column].name)) {
-            checks.push((check.name.to_string(), rebind_check(binder, altered, &check.name, &check.expression)?));
-        }
-    }
-    Ok(AlterTable::SetTypes { rel: altered.rel, columns, checks, sequences })
+    let checks = binder.check_type_changes(&altered.table, &columns)?;
+    // A dropped column loses the value that rows older than it have, so a conversion that reads one must come first.
+    let read = Vec::from_iter(columns.iter().flat_map(|new| new.value.columns()).map(|(_, column, _)| column));
+    let is_read = |action: &mut AlterTable| matches!(action, AlterTable::DropColumn { column: Some(column), .. } if read.contains(column));
+    let postponed = Vec::from_iter(bound.extract_if(.., is_read));
+    let action = AlterTable::SetTypes { rel: altered.rel, columns, checks, sequences };
+    altered.apply(binder.catalog, bound.len(), &action);
+    bound.push(action);
+    bound.extend(postponed);
+    Ok(())
 }
 
-/// Checks that a default or generation expression can be assigned to the new type.
-fn check_default(
-    binder: &mut Binder<'_>,
-    text: &str,
-    ty: Type,
-    generated: Option<&AlterTableState>,
-) -> Result<(), SqlError> {
-    let syntax = cairn_sql_parser::grammar::parse_expression(text)?;
-    match generated {
-        None => bind_default(binder, &syntax, ty, "").map(drop),
-        Some(altered) => {
-            let columns = altered.columns.clone();
-            let rel = binder.new_rel();
-            let bound = bind_over_columns(binder, &altered.table.name, &columns, rel, Clause::Generated, &syntax)?;
-            let value = try_coerce(binder, bound, ty, CastContext::Assignment)?;
-            value.map(drop).ok_or_else(|| SqlError::internal("generation expression cannot be cast to the new type"))
+impl Binder<'_> {
+    /// Checks that a table's keys, defaults and CHECK constraints admit new column types. Returns the name and new text
+    /// of each CHECK constraint on these columns.
+    #[doc(hidden)]
+    pub fn check_type_changes(&mut self, old: &Table, columns: &[NewType]) -> Result<Vec<(String, String)>, SqlError> {
+        let mut table = old.clone();
+        columns.iter().for_each(|new| new.apply_to(&mut table.columns[new.column]));
+        for new in columns {
+            let definition = &table.columns[new.column];
+            check_keys(&table, new)?;
+            let uses = |own: &Column| own.default.as_ref().is_some_and(|text| check_text::uses(text, &definition.name));
+            if let Some((_, user)) = table.live_columns().find(|(_, own)| own.generated && uses(own)) {
+                let message = "cannot alter type of a column used by a generated column";
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                    .detail(format!("Column \"{}\" is used by generated column \"{}\".", definition.name, user.name)));
+            }
+            check_default(self, &table, definition).map_err(|_| {
+                let what = if definition.generated { "generation expression" } else { "default" };
+                let (name, ty) = (&definition.name, type_name(definition.declared().id));
+                let message = format!("{what} for column \"{name}\" cannot be cast automatically to type {ty}");
+                SqlError::new(SqlState::DATATYPE_MISMATCH, message)
+            })?;
+        }
+        let mut checks = Vec::new();
+        for check in &table.checks {
+            if columns.iter().any(|new| check_text::uses(&check.expression, &table.columns[new.column].name)) {
+                checks.push((check.name.to_string(), rebind_check(self, &table, &check.name, &check.expression)?));
+            }
+        }
+        Ok(checks)
+    }
+}
+
+/// Checks that the indexes on a column have an operator class for its new type.
+fn check_keys(table: &Table, new: &NewType) -> Result<(), SqlError> {
+    if table.primary_key().contains(&new.column) {
+        check_btree_indexable(new.ty.id)?;
+    }
+    for index in table.indexes.iter().filter(|index| !index.is_exclusion()) {
+        for key in index.columns.iter().filter(|key| key.column() == Some(new.column)) {
+            check_retyped_key(index.method, key, new.ty.id)?;
         }
     }
+    Ok(())
+}
+
+/// Checks that a column's default or generation expression can be assigned to it.
+fn check_default(binder: &mut Binder<'_>, table: &Table, column: &Column) -> Result<(), SqlError> {
+    let Some(text) = column.default.as_ref().filter(|_| column.identity.is_none()) else { return Ok(()) };
+    let syntax = cairn_sql_parser::grammar::parse_expression(text)?;
+    if !column.generated {
+        return bind_default(binder, &syntax, column.ty, "").map(drop);
+    }
+    let (columns, rel) = (Vec::from_iter(table.columns.iter().map(KeyColumn::from)), binder.new_rel());
+    let bound = bind_over_columns(binder, &table.name, &columns, rel, Clause::Generated, &syntax)?;
+    let value = try_coerce(binder, bound, column.ty, CastContext::Assignment)?;
+    value.map(drop).ok_or_else(|| SqlError::internal("generation expression cannot be cast to the new type"))
 }
 
 /// Binds a CHECK constraint against the new types and returns its new stored text.
-fn rebind_check(
-    binder: &mut Binder<'_>,
-    altered: &mut AlterTableState,
-    name: &str,
-    text: &str,
-) -> Result<String, SqlError> {
+fn rebind_check(binder: &mut Binder<'_>, table: &Table, name: &str, text: &str) -> Result<String, SqlError> {
     let syntax = cairn_sql_parser::grammar::parse_expression(text).map_err(cairn_sql_parser::position::strip)?;
     let constraint = Constraint {
         name: Some(Name { text: name.into(), pos: 0 }),
@@ -196,17 +205,10 @@ fn rebind_check(
         attributes: Attributes::default(),
         options: KeyOptions::default(),
     };
-    let columns = altered.columns.clone();
+    let columns = Vec::from_iter(table.columns.iter().map(KeyColumn::from));
     let check = binder.in_stored_expression(|binder| {
-        bind_check_constraint(
-            binder,
-            altered.table.schema,
-            &altered.table.name,
-            &columns,
-            &constraint,
-            &syntax,
-            &mut altered.used_names,
-        )
+        let names = &mut UsedNames::default();
+        bind_check_constraint(binder, table.schema, &table.name, &columns, &constraint, &syntax, names)
     });
     Ok(check.map_err(cairn_sql_parser::position::strip)?.expression.to_string())
 }
@@ -243,14 +245,6 @@ pub(super) fn has_subquery(expr: &Expr) -> bool {
     })
 }
 
-/// Returns the name of a generated column that uses `column`, if any.
-fn dependent_generated_column<'a>(altered: &'a AlterTableState, column: &str) -> Option<&'a str> {
-    let live = altered.columns.iter().zip(&altered.table.columns).filter(|(now, _)| now.generated && !now.dropped);
-    let mut users = live.filter(|(_, column)| column.default.is_some());
-    let user = users.find(|(_, own)| own.default.as_ref().is_some_and(|text| check_text::uses(text, column)));
-    user.map(|(now, _)| &*now.name)
-}
-
 /// Returns the 42804 error for a missing assignment cast.
 fn no_cast(column: &Name, ty: Type, using: bool) -> SqlError {
     let shown = type_name(ty.id);
@@ -264,15 +258,4 @@ fn no_cast(column: &Name, ty: Type, using: bool) -> SqlError {
         }
     };
     SqlError::new(SqlState::DATATYPE_MISMATCH, message).hint(hint)
-}
-
-/// Returns whether the stored values are valid for the new type without conversion.
-fn is_binary_compatible(value: &Expr, (rel, column): (RelId, usize), from: Type, to: Type) -> bool {
-    let plain = match value {
-        Expr::Relabel(inner, _) => inner,
-        value => value,
-    };
-    let itself = matches!(plain, Expr::Column(own, error_at, _) if *own == rel && *error_at == column);
-    let text = |ty: Type| matches!(ty.id, TypeId::TEXT | TypeId::VARCHAR);
-    itself && (from.id == to.id || (text(from) && text(to)))
 }

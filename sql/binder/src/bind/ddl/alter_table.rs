@@ -1,15 +1,13 @@
 //! ALTER TABLE. Subcommands are bound, and later executed, in the order of PostgreSQL's passes. Each sees the effects
 //! of the earlier ones.
 
-use std::sync::Arc;
-
 use cairn_sql_catalog::inheritance;
-use cairn_sql_catalog::schema::{Relation, Table, TableKey};
+use cairn_sql_catalog::schema::{Relation, Table};
 use cairn_sql_types::{SqlError, SqlState};
 
 use super::alter_column_type::{add_type_change, finish_type_changes};
 use super::alter_object::{alter_non_table, alter_schema};
-use super::choose_name::UsedNames;
+use super::alter_state::AlterTableState;
 use super::column_options::{apply_column_option, is_in_replica_identity, replica_identity};
 use super::columns::{bind_column_definition, bind_default_definition, null_default};
 use super::constraints::{KeyColumn, Keys, ReferencingTable, bind_check_constraint, bind_foreign_key, key_columns};
@@ -28,58 +26,13 @@ use crate::bind::defaults::domain_default;
 use crate::bind::expr::is_system_column;
 use crate::bind::namespace::{find_relation, missing_relation, system_catalog_denied};
 use crate::bind::{Binder, error_at};
-use crate::ddl::{AlterTable, Ddl, NewType};
+use crate::ddl::{AlterTable, Ddl};
 use crate::partition::PartitionAction;
-use crate::tree::RelId;
 use cairn_sql_parser::ast::ddl::{
     AlterAction, ColumnDefinition, Constraint, ConstraintKind, ObjectKind, TriggerName, Tuning,
 };
 use cairn_sql_parser::ast::partition::PartitionAction as PartitionSyntax;
 use cairn_sql_parser::ast::{Name, ObjectName};
-
-/// The table's definition as the subcommands bound so far leave it.
-pub(super) struct AlterTableState {
-    pub(super) table: Arc<Table>,
-    pub(super) columns: Vec<KeyColumn>,
-    pub(super) not_null: Vec<bool>,
-    pub(super) used_names: UsedNames,
-    /// The table's keys, including those that the statement adds.
-    pub(super) keys: Keys,
-    /// The relation that represents the old row in the new values of ALTER COLUMN TYPE.
-    pub(super) rel: RelId,
-    pub(super) retyped: Vec<NewType>,
-    /// The storage parameters.
-    pub(super) options: Vec<(String, String)>,
-}
-
-impl AlterTableState {
-    fn new(table: &Arc<Table>, rel: RelId) -> Self {
-        Self {
-            table: table.clone(),
-            columns: table.columns.iter().map(KeyColumn::from).collect(),
-            not_null: table.columns.iter().map(|column| column.not_null).collect(),
-            used_names: UsedNames { constraints: constraint_names(table), ..UsedNames::default() },
-            keys: Keys::of_table(table),
-            rel,
-            retyped: Vec::new(),
-            options: table.options.clone(),
-        }
-    }
-
-    /// Removes a constraint. Constraints added later can reuse its name and that of its index.
-    fn without_constraint(&mut self, name: &str) {
-        self.used_names.constraints.retain(|known| known != name);
-        if matches!(&self.table.key, TableKey::Primary { name: own, .. } if **own == *name) {
-            self.used_names.freed.push(name.to_owned());
-            self.keys.all.retain(|key| !key.primary);
-        }
-        for index in self.table.indexes.iter().filter(|index| index.constraint.is_some() && *index.name == *name) {
-            self.used_names.freed.push(name.to_owned());
-            let columns = index.plain_columns().unwrap_or_default();
-            self.keys.all.retain(|key| key.columns != columns || key.primary != index.primary);
-        }
-    }
-}
 
 pub(super) fn alter_table(
     binder: &mut Binder<'_>,
@@ -134,23 +87,40 @@ pub(super) fn alter_table(
     let mut passes: Vec<Vec<AlterAction>> = vec![Vec::new(); PASSES];
     for action in actions {
         super::typed_table::check_action(&table, action)?;
-        passes[pass(action)].push(action.clone());
+        match action {
+            // As in PostgreSQL, a conversion is bound before all passes, so it can read a column that they drop.
+            AlterAction::SetType { column, ty, collation, using } => {
+                add_type_change(binder, &mut altered, column, ty, collation.as_ref(), using.as_ref())?;
+            }
+            _ => passes[pass(action) as usize].push(action.clone()),
+        }
     }
     let mut bound = Vec::with_capacity(actions.len());
     for current in 0..PASSES {
         for action in std::mem::take(&mut passes[current]) {
+            let applied = bound.len();
             for more in bind_alter_action(binder, &mut altered, &action, &mut bound)? {
-                passes[pass(&more)].push(more);
+                passes[constraint_pass(&more) as usize].push(AlterAction::AddConstraint(more));
+            }
+            for (position, action) in bound.iter().enumerate().skip(applied) {
+                altered.apply(binder.catalog, position, action);
             }
         }
-        if !altered.retyped.is_empty() {
-            let retyped = finish_type_changes(binder, &mut altered)?;
-            bound.push(retyped);
+        if current == Pass::ChangeType as usize && !altered.retyped.is_empty() {
+            finish_type_changes(binder, &mut altered, &mut bound)?;
+        }
+        if current == Pass::AddColumn as usize {
+            // The constraints of new columns come before these within each pass, which decides their generated names.
+            for action in std::mem::take(&mut passes[Pass::SortConstraints as usize]) {
+                if let AlterAction::AddConstraint(constraint) = &action {
+                    passes[constraint_pass(constraint) as usize].push(action);
+                }
+            }
         }
     }
     let gets_key = |action: &AlterTable| match action {
         AlterTable::AddKeyUsing { primary: true, index, .. } => {
-            table.indexes.iter().any(|own| own.oid == *index && own.include.is_empty())
+            table.indexes.iter().any(|own| own.oid == *index && own.can_be_row_key())
         }
         action => matches!(action, AlterTable::AddPrimaryKey { .. }),
     };
@@ -168,13 +138,13 @@ pub(super) fn alter_table(
     Ok(Ddl::AlterTable { table, actions: bound, tag })
 }
 
-/// Binds a subcommand. Returns the subcommands that it implies, such as the constraints of a new column.
+/// Binds a subcommand. Returns the constraints of a new column.
 fn bind_alter_action(
     binder: &mut Binder<'_>,
     altered: &mut AlterTableState,
     action: &AlterAction,
     bound: &mut Vec<AlterTable>,
-) -> Result<Vec<AlterAction>, SqlError> {
+) -> Result<Vec<Constraint>, SqlError> {
     match action {
         AlterAction::AddColumn { column, if_not_exists } => {
             return add_column(binder, altered, column, *if_not_exists, bound);
@@ -192,10 +162,6 @@ fn bind_alter_action(
                 }
                 Err(error) => return Err(error),
             };
-            if let Some(column) = column {
-                altered.columns[column].dropped = true;
-                altered.keys.all.retain(|key| !key.columns.contains(&column));
-            }
             bound.push(AlterTable::DropColumn { column, name: name.text.to_string(), cascade: *cascade });
         }
         AlterAction::RenameColumn { from, to } => {
@@ -205,7 +171,8 @@ fn bind_alter_action(
         }
         AlterAction::SetDefault { column, default } => {
             let index = existing_column(altered, column)?;
-            if altered.table.columns.get(index).is_some_and(|column| column.identity.is_some()) {
+            let definition = &altered.table.columns[index];
+            if definition.identity.is_some() {
                 let message =
                     format!("column \"{}\" of relation \"{}\" is an identity column", column.text, altered.table.name);
                 let error = SqlError::new(SqlState::SYNTAX_ERROR, message);
@@ -214,7 +181,7 @@ fn bind_alter_action(
                     None => error.hint("Use ALTER TABLE ... ALTER COLUMN ... DROP IDENTITY instead."),
                 });
             }
-            if altered.columns[index].generated {
+            if definition.generated {
                 let message =
                     format!("column \"{}\" of relation \"{}\" is a generated column", column.text, altered.table.name);
                 let error = SqlError::new(SqlState::SYNTAX_ERROR, message);
@@ -224,10 +191,10 @@ fn bind_alter_action(
                 });
             }
             let text = match default {
-                Some(value) => bind_default_definition(binder, value, altered.columns[index].ty, &column.text)
+                Some(value) => bind_default_definition(binder, value, definition.ty, &column.text)
                     .map_err(cairn_sql_parser::position::strip)?
                     .0
-                    .or_else(|| null_default(altered.table.columns.get(index).and_then(|column| column.domain))),
+                    .or_else(|| null_default(definition.domain)),
                 None => None,
             };
             bound.push(AlterTable::SetDefault { column: index, default: text });
@@ -235,11 +202,10 @@ fn bind_alter_action(
         AlterAction::SetNotNull { column, not_null } => set_not_null(altered, column, *not_null, bound)?,
         AlterAction::AddConstraint(constraint) => add_constraint(binder, altered, constraint, bound)?,
         AlterAction::DropConstraint { name, if_exists, cascade } => {
-            let known = altered.used_names.constraints.iter().any(|known| **known == *name.text);
+            let known = altered.has_constraint(&name.text);
             if !known && !if_exists {
                 return Err(missing_constraint(&altered.table, name));
             }
-            altered.without_constraint(&name.text);
             if !known {
                 let message = format!(
                     "constraint \"{}\" of relation \"{}\" does not exist, skipping",
@@ -261,14 +227,9 @@ fn bind_alter_action(
         }
         AlterAction::ValidateConstraint { name } => {
             let has = |own: &str| *own == *name.text;
-            let added = bound.iter().any(|action| match action {
-                AlterTable::AddCheck(check) => has(&check.name),
-                AlterTable::AddForeignKey(key) => has(&key.name),
-                _ => false,
-            });
             let known = altered.table.foreign_keys.iter().any(|key| has(&key.name))
                 || altered.table.checks.iter().any(|check| has(&check.name));
-            if !known && !added {
+            if !known {
                 return Err(wrong_constraint_kind(altered, name, "a foreign key or check constraint"));
             }
             bound.push(AlterTable::ValidateConstraint { name: name.text.to_string() });
@@ -279,21 +240,19 @@ fn bind_alter_action(
             bound.push(AlterTable::ClusterOn(index.transpose()?));
         }
         AlterAction::RenameConstraint { from, to } => {
-            if !altered.used_names.constraints.iter().any(|known| **known == *from.text) {
+            if !altered.has_constraint(&from.text) {
                 let message =
                     format!("constraint \"{}\" for table \"{}\" does not exist", from.text, altered.table.name);
                 return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
             }
-            if altered.used_names.constraints.iter().any(|known| **known == *to.text) {
+            if altered.has_constraint(&to.text) {
                 let message =
                     format!("constraint \"{}\" for relation \"{}\" already exists", to.text, altered.table.name);
                 return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
             }
             bound.push(AlterTable::RenameConstraint { from: from.text.to_string(), to: to.text.to_string() });
         }
-        AlterAction::SetType { column, ty, collation, using } => {
-            add_type_change(binder, altered, column, ty, collation.as_ref(), using.as_ref())?;
-        }
+        AlterAction::SetType { .. } => return Err(SqlError::internal("unexpected change of type in a pass")),
         AlterAction::AddIdentity { column, always, options } => {
             bound.push(add_identity(binder, altered, column, *always, options)?);
         }
@@ -317,17 +276,19 @@ fn bind_alter_action(
             let notices = binder.notices.len();
             let new = bind_storage_parameters(binder, options, true)?;
             binder.notices.truncate(notices);
-            altered.options.retain(|(name, _)| !new.iter().any(|(changed, _)| changed == name));
-            altered.options.extend(new);
-            bound.push(AlterTable::SetOptions(altered.options.clone()));
+            let mut options = altered.table.options.clone();
+            options.retain(|(name, _)| !new.iter().any(|(changed, _)| changed == name));
+            options.extend(new);
+            bound.push(AlterTable::SetOptions(options));
         }
         AlterAction::ResetOptions(names) => {
             let known = names.iter().map(|name| (name.clone(), None)).collect::<Vec<_>>();
             let notices = binder.notices.len();
             let gone = bind_storage_parameters(binder, &known, false)?;
             binder.notices.truncate(notices);
-            altered.options.retain(|(name, _)| !gone.iter().any(|(reset, _)| reset == name));
-            bound.push(AlterTable::SetOptions(altered.options.clone()));
+            let mut options = altered.table.options.clone();
+            options.retain(|(name, _)| !gone.iter().any(|(reset, _)| reset == name));
+            bound.push(AlterTable::SetOptions(options));
         }
         AlterAction::SetLogged(logged) => {
             if altered.table.is_temporary() {
@@ -354,13 +315,12 @@ fn bind_alter_action(
         }
         AlterAction::RowSecurity(switch) => bound.push(super::policy::switch_row_security(&altered.table, *switch)?),
         AlterAction::ReplicaIdentity(identity) => {
-            bound.push(AlterTable::SetReplicaIdentity(replica_identity(altered, identity)?));
+            bound.push(AlterTable::SetReplicaIdentity(replica_identity(&altered.table, identity)?));
         }
         AlterAction::TuneColumn(name, tuning) => {
             let column = existing_column(altered, name)?;
-            let known = altered.columns[column].clone();
-            let notes = apply_column_option(binder, known.notes, known.ty.id, tuning)?;
-            altered.columns[column].notes = notes.clone();
+            let known = &altered.table.columns[column];
+            let notes = apply_column_option(binder, known.notes.clone(), known.ty.id, tuning)?;
             bound.push(AlterTable::TuneColumn { column, notes });
         }
         AlterAction::Nothing => {}
@@ -370,7 +330,7 @@ fn bind_alter_action(
 
 /// Returns the error for a constraint that does not exist or is not of the `wanted` kind.
 fn wrong_constraint_kind(altered: &AlterTableState, name: &Name, wanted: &str) -> SqlError {
-    if !altered.used_names.constraints.iter().any(|known| **known == *name.text) {
+    if !altered.has_constraint(&name.text) {
         return missing_constraint(&altered.table, name);
     }
     let message = format!("constraint \"{}\" of relation \"{}\" is not {wanted}", name.text, altered.table.name);
@@ -382,7 +342,7 @@ fn alter_key_columns(altered: &AlterTableState, names: &[Name], what: &str) -> R
     for name in names.iter().filter(|_| what == "primary key") {
         existing_column(altered, name)?;
     }
-    key_columns(&altered.columns, names, what, 0).map_err(cairn_sql_parser::position::strip)
+    key_columns(&altered.columns(), names, what, 0).map_err(cairn_sql_parser::position::strip)
 }
 
 fn add_column(
@@ -391,8 +351,8 @@ fn add_column(
     definition: &ColumnDefinition,
     if_not_exists: bool,
     bound: &mut Vec<AlterTable>,
-) -> Result<Vec<AlterAction>, SqlError> {
-    let exists = altered.columns.iter().any(|column| !column.dropped && *column.name == *definition.name.text);
+) -> Result<Vec<Constraint>, SqlError> {
+    let exists = altered.table.column(&definition.name.text).is_some();
     if exists && !if_not_exists {
         let message =
             format!("column \"{}\" of relation \"{}\" already exists", definition.name.text, altered.table.name);
@@ -406,32 +366,33 @@ fn add_column(
             format!("column \"{}\" of relation \"{}\" already exists, skipping", definition.name.text, table.name);
         binder.notices.push(cairn_sql_parser::Notice::new(SqlState::DUPLICATE_COLUMN, message));
     } else {
-        altered.columns.push(KeyColumn::from(&column));
-        altered.not_null.push(column.not_null);
-        check_column_count(altered.columns.len())?;
-        bind_generation_expression(binder, &table.name, &altered.columns, definition, &mut column)
+        let mut columns = altered.columns();
+        columns.push(KeyColumn::from(&column));
+        check_column_count(columns.len())?;
+        bind_generation_expression(binder, &table.name, &columns, definition, &mut column)
             .map_err(cairn_sql_parser::position::strip)?;
     }
     if column.default.is_none() && column.identity.is_none() && !column.generated {
         column.default_expr = domain_default(binder, column.domain, column.ty, &column.name)?;
     }
     bound.push(AlterTable::AddColumn { column, exists });
-    if exists {
-        return Ok(Vec::new());
-    }
-    Ok(constraints.into_iter().map(AlterAction::AddConstraint).collect())
+    Ok(if exists { Vec::new() } else { constraints })
 }
 
 fn set_not_null(
-    altered: &mut AlterTableState,
+    altered: &AlterTableState,
     column: &Name,
     not_null: bool,
     bound: &mut Vec<AlterTable>,
 ) -> Result<(), SqlError> {
     let index = existing_column(altered, column)?;
     if !not_null {
-        // An earlier subcommand may have dropped the primary key.
-        if altered.keys.all.iter().any(|key| key.primary && key.columns.contains(&index)) {
+        if altered.table.columns[index].identity.is_some() {
+            let message =
+                format!("column \"{}\" of relation \"{}\" is an identity column", column.text, altered.table.name);
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+        }
+        if Keys::of_table(&altered.table).all.iter().any(|key| key.primary && key.columns.contains(&index)) {
             let message = format!("column \"{}\" is in a primary key", column.text);
             return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
         }
@@ -439,14 +400,7 @@ fn set_not_null(
             let message = format!("column \"{}\" is in index used as replica identity", column.text);
             return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
         }
-        let is_dropped = bound.iter().any(|own| matches!(own, AlterTable::DropIdentity { column } if *column == index));
-        if !is_dropped && altered.table.columns.get(index).is_some_and(|column| column.identity.is_some()) {
-            let message =
-                format!("column \"{}\" of relation \"{}\" is an identity column", column.text, altered.table.name);
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
-        }
     }
-    altered.not_null[index] = not_null;
     bound.push(AlterTable::SetNotNull { column: index, not_null });
     Ok(())
 }
@@ -462,49 +416,36 @@ fn add_constraint(
         constraint.kind,
         ConstraintKind::PrimaryKey(_) | ConstraintKind::Unique(_) | ConstraintKind::Exclude(_)
     );
-    // A conflict between the names of two keys is reported for their indexes.
-    let needs_check = |name: &&Name| {
-        !is_key
-            || table.checks.iter().any(|own| *own.name == *name.text)
-            || table.foreign_keys.iter().any(|own| *own.name == *name.text)
-    };
-    if let Some(name) = constraint.name.as_ref().filter(needs_check) {
+    if let Some(name) = constraint.name.as_ref().filter(|_| !is_key) {
         let merges = matches!(constraint.kind, ConstraintKind::Check(_))
+            && table.checks.iter().filter(|own| *own.name == *name.text).count() == 1
             && !inheritance::check_origin(binder.catalog, &table, &name.text).1;
-        if !merges && altered.used_names.constraints.iter().any(|known| **known == *name.text) {
-            let message = format!("constraint \"{}\" for relation \"{}\" already exists", name.text, table.name);
-            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+        if !merges && altered.has_constraint(&name.text) {
+            return Err(duplicate_constraint(&table, name));
         }
         altered.used_names.constraints.push(name.text.to_string());
     }
     match &constraint.kind {
-        ConstraintKind::PrimaryKey(names) => {
-            let is_adopted = |action: &AlterTable| matches!(action, AlterTable::AddKeyUsing { primary: true, .. });
-            if altered.keys.all.iter().any(|key| key.primary) || bound.iter().any(is_adopted) {
+        ConstraintKind::PrimaryKey(names) | ConstraintKind::Unique(names) => {
+            let is_primary = matches!(constraint.kind, ConstraintKind::PrimaryKey(_));
+            let key = match &constraint.options.index {
+                Some(index) => bind_key_using_index(binder, &table, index, constraint, bound).map(|()| None)?,
+                None => Some(alter_key_columns(altered, names, if is_primary { "primary key" } else { "unique" })?),
+            };
+            if is_primary && Keys::of_table(&table).all.iter().any(|key| key.primary) {
                 let message = format!("multiple primary keys for table \"{}\" are not allowed", table.name);
                 return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
             }
-            if let Some(index) = &constraint.options.index {
-                return bind_key_using_index(binder, &table, index, constraint, bound);
-            }
-            let key = alter_key_columns(altered, names, "primary key")?;
-            add_key(binder, altered, key, constraint, bound)?;
-        }
-        ConstraintKind::Unique(names) => {
-            if let Some(index) = &constraint.options.index {
-                return bind_key_using_index(binder, &table, index, constraint, bound);
-            }
-            let key = alter_key_columns(altered, names, "unique")?;
-            add_key(binder, altered, key, constraint, bound)?;
+            key.map_or(Ok(()), |key| add_key(binder, altered, key, constraint, bound))?;
         }
         ConstraintKind::Exclude(exclude) => {
-            let columns = altered.columns.clone();
+            let columns = altered.columns();
             let own = (table.schema, &*table.name);
             let index = bind_exclusion_constraint(binder, own, &columns, constraint, exclude, &mut altered.used_names);
             bound.push(AlterTable::AddUnique(index.map_err(cairn_sql_parser::position::strip)?));
         }
         ConstraintKind::Check(expr) => {
-            let columns = altered.columns.clone();
+            let columns = altered.columns();
             let check = bind_check_constraint(
                 binder,
                 table.schema,
@@ -517,19 +458,29 @@ fn add_constraint(
             bound.push(AlterTable::AddCheck(check.map_err(cairn_sql_parser::position::strip)?));
         }
         ConstraintKind::Foreign(foreign) => {
-            let columns = altered.columns.clone();
+            let columns = altered.columns();
             let own = ReferencingTable {
                 oid: Some(table.oid),
                 schema: table.schema,
                 name: &table.name,
-                keys: altered.keys.clone(),
+                keys: Keys::of_table(&table),
             };
             let key = bind_foreign_key(binder, &own, &columns, constraint, foreign, &mut altered.used_names)?;
             bound.push(AlterTable::AddForeignKey(key));
         }
         _ => return Err(SqlError::internal("unexpected column constraint among table constraints")),
     }
-    Ok(())
+    // A conflict between the names of two keys has been reported for their indexes.
+    let mut others = table.checks.iter().map(|own| &own.name).chain(table.foreign_keys.iter().map(|own| &own.name));
+    match constraint.name.as_ref().filter(|name| is_key && others.any(|own| **own == *name.text)) {
+        Some(name) => Err(duplicate_constraint(&table, name)),
+        None => Ok(()),
+    }
+}
+
+fn duplicate_constraint(table: &Table, name: &Name) -> SqlError {
+    let message = format!("constraint \"{}\" for relation \"{}\" already exists", name.text, table.name);
+    SqlError::new(SqlState::DUPLICATE_OBJECT, message)
 }
 
 /// Adds a PRIMARY KEY or UNIQUE constraint on the columns in `key`.
@@ -541,21 +492,12 @@ fn add_key(
     bound: &mut Vec<AlterTable>,
 ) -> Result<(), SqlError> {
     let table = altered.table.clone();
-    let columns = altered.columns.clone();
+    let columns = altered.columns();
     match bind_key(binder, (table.schema, &table.name), &columns, key, constraint, &mut altered.used_names)? {
-        NewKey::Clustered(name, columns) => {
-            altered.keys.add_primary(columns.clone());
-            columns.iter().for_each(|column| altered.not_null[*column] = true);
-            bound.push(AlterTable::AddPrimaryKey { name, columns });
-        }
+        NewKey::Clustered(name, columns) => bound.push(AlterTable::AddPrimaryKey { name, columns }),
         NewKey::Index(index) => {
-            if index.primary {
-                for column in index.plain_columns().unwrap_or_default() {
-                    altered.not_null[column] = true;
-                    bound.push(AlterTable::SetNotNull { column, not_null: true });
-                }
-            }
-            altered.keys.add(&index);
+            let columns = index.plain_columns().filter(|_| index.primary).unwrap_or_default();
+            bound.extend(columns.into_iter().map(|column| AlterTable::SetNotNull { column, not_null: true }));
             bound.push(AlterTable::AddUnique(index));
         }
     }
@@ -620,26 +562,47 @@ fn action_name(action: &AlterAction) -> &'static str {
     }
 }
 
-/// The number of passes over the subcommands (`AT_PASS_...` in PostgreSQL's `tablecmds.c`).
-const PASSES: usize = 11;
+/// The passes over the subcommands, in order (`AT_PASS_...` in PostgreSQL's `tablecmds.c`).
+#[derive(Clone, Copy)]
+enum Pass {
+    Drop,
+    ChangeType,
+    AddColumn,
+    /// Holds the table constraints until [`constraint_pass`] assigns them.
+    SortConstraints,
+    SetNotNull,
+    AddKeyUsingIndex,
+    AddIndex,
+    AddOther,
+    Miscellaneous,
+}
 
-fn pass(action: &AlterAction) -> usize {
+const PASSES: usize = Pass::Miscellaneous as usize + 1;
+
+fn pass(action: &AlterAction) -> Pass {
     match action {
         AlterAction::DropColumn { .. }
         | AlterAction::DropConstraint { .. }
         | AlterAction::SetDefault { default: None, .. }
         | AlterAction::SetNotNull { not_null: false, .. }
         | AlterAction::DropIdentity { .. }
-        | AlterAction::DropExpression { .. } => 0,
-        AlterAction::SetType { .. } | AlterAction::SetExpression { .. } => 1,
-        AlterAction::AddColumn { .. } => 4,
-        AlterAction::SetNotNull { .. } | AlterAction::SetIdentity { .. } => 6,
-        AlterAction::AddConstraint(constraint) => match constraint.kind {
-            ConstraintKind::PrimaryKey(_) | ConstraintKind::Unique(_) => 7,
-            _ => 9,
-        },
-        AlterAction::SetDefault { .. } | AlterAction::AddIdentity { .. } => 9,
-        _ => 10,
+        | AlterAction::DropExpression { .. } => Pass::Drop,
+        AlterAction::SetType { .. } | AlterAction::SetExpression { .. } => Pass::ChangeType,
+        AlterAction::AddColumn { .. } => Pass::AddColumn,
+        AlterAction::AddConstraint(_) => Pass::SortConstraints,
+        AlterAction::SetNotNull { .. } => Pass::SetNotNull,
+        AlterAction::SetDefault { .. } | AlterAction::AddIdentity { .. } => Pass::AddOther,
+        _ => Pass::Miscellaneous,
+    }
+}
+
+fn constraint_pass(constraint: &Constraint) -> Pass {
+    match constraint.kind {
+        ConstraintKind::PrimaryKey(_) | ConstraintKind::Unique(_) if constraint.options.index.is_some() => {
+            Pass::AddKeyUsingIndex
+        }
+        ConstraintKind::PrimaryKey(_) | ConstraintKind::Unique(_) | ConstraintKind::Exclude(_) => Pass::AddIndex,
+        _ => Pass::AddOther,
     }
 }
 
@@ -666,23 +629,11 @@ pub(super) fn unsupported_action(action: &AlterAction, name: &ObjectName, kind: 
     SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).detail(format!("This operation is not supported for {kind}."))
 }
 
-/// Returns the names of a table's constraints.
-fn constraint_names(table: &Table) -> Vec<String> {
-    let mut names: Vec<String> = Vec::new();
-    if let TableKey::Primary { name, .. } = &table.key {
-        names.push(name.to_string());
-    }
-    names.extend(table.indexes.iter().filter(|index| index.constraint.is_some()).map(|index| index.name.to_string()));
-    names.extend(table.checks.iter().map(|check| check.name.to_string()));
-    names.extend(table.foreign_keys.iter().map(|key| key.name.to_string()));
-    names
-}
-
 pub(super) fn existing_column(altered: &AlterTableState, name: &Name) -> Result<usize, SqlError> {
     if is_system_column(&name.text) {
         return Err(SqlError::unsupported_message(format!("cannot alter system column \"{}\"", name.text)));
     }
-    let found = altered.columns.iter().position(|column| !column.dropped && *column.name == *name.text);
+    let found = altered.table.column(&name.text).map(|(at, _)| at);
     found.ok_or_else(|| {
         let message = format!("column \"{}\" of relation \"{}\" does not exist", name.text, altered.table.name);
         SqlError::new(SqlState::UNDEFINED_COLUMN, message)
@@ -690,12 +641,12 @@ pub(super) fn existing_column(altered: &AlterTableState, name: &Name) -> Result<
 }
 
 fn column_to_rename(altered: &AlterTableState, name: &Name) -> Result<usize, SqlError> {
-    let found = altered.columns.iter().position(|column| !column.dropped && *column.name == *name.text);
+    let found = altered.table.column(&name.text).map(|(at, _)| at);
     found.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{}\" does not exist", name.text)))
 }
 
 fn check_new_column(altered: &AlterTableState, name: &Name) -> Result<(), SqlError> {
-    if altered.columns.iter().any(|column| !column.dropped && *column.name == *name.text) {
+    if altered.table.column(&name.text).is_some() {
         let message = format!("column \"{}\" of relation \"{}\" already exists", name.text, altered.table.name);
         return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
     }

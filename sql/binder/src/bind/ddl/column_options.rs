@@ -6,7 +6,6 @@ use cairn_sql_catalog::schema::{Table, TableKey};
 use cairn_sql_types::info::TypeInfo;
 use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 
-use super::alter_table::AlterTableState;
 use crate::bind::expr::collation::resolve_collation;
 use crate::bind::{Binder, type_name};
 use cairn_sql_parser::Notice;
@@ -119,17 +118,13 @@ fn check_option(name: &str, value: &str) -> Result<(), SqlError> {
 }
 
 /// Resolves REPLICA IDENTITY. Its index must be unique, immediate, non-partial and on NOT NULL columns.
-pub(super) fn replica_identity(
-    altered: &AlterTableState,
-    syntax: &ReplicaIdentitySyntax,
-) -> Result<ReplicaIdentity, SqlError> {
+pub(super) fn replica_identity(table: &Table, syntax: &ReplicaIdentitySyntax) -> Result<ReplicaIdentity, SqlError> {
     let name = match syntax {
         ReplicaIdentitySyntax::Default => return Ok(ReplicaIdentity::Default),
         ReplicaIdentitySyntax::Full => return Ok(ReplicaIdentity::Full),
         ReplicaIdentitySyntax::Nothing => return Ok(ReplicaIdentity::Nothing),
         ReplicaIdentitySyntax::Index(name) => &*name.text,
     };
-    let table = &altered.table;
     if let TableKey::Primary { oid, name: own, .. } = &table.key
         && **own == *name
     {
@@ -156,8 +151,8 @@ pub(super) fn replica_identity(
         let message = format!("cannot use partial index \"{name}\" as replica identity");
         return Err(SqlError::unsupported_message(message));
     }
-    if let Some(column) = columns.iter().find(|column| !altered.not_null[**column]) {
-        let column = &altered.columns[*column].name;
+    if let Some(column) = columns.iter().find(|column| !table.columns[**column].not_null) {
+        let column = &table.columns[*column].name;
         return wrong(format!(
             "index \"{name}\" cannot be used as replica identity because column \"{column}\" is nullable"
         ));

@@ -341,7 +341,8 @@ pub(super) fn bind_foreign_key(
         None => choose_constraint_name(binder, own.schema, (own.name, &label), "fkey", used_names),
     };
     for (from, to) in referencing.iter().zip(&target_columns) {
-        check_comparable(&name, &columns[*from], &names[*to])?;
+        let [from, to] = [&columns[*from], &names[*to]].map(|own| (&*own.name, own.ty.id));
+        check_foreign_key_types(&name, from, to)?;
     }
     if let Some(table) = &target {
         binder.record_table_use(table.oid, false);
@@ -500,7 +501,13 @@ fn referenced_columns(
     Err(SqlError::new(SqlState::INVALID_FOREIGN_KEY, message))
 }
 
-fn check_comparable(constraint: &str, from: &KeyColumn, to: &KeyColumn) -> Result<(), SqlError> {
+/// Raises 42804 unless a column, given by its name and type, can reference another.
+#[doc(hidden)]
+pub fn check_foreign_key_types(
+    constraint: &str,
+    (from_name, from): (&str, TypeId),
+    (to_name, to): (&str, TypeId),
+) -> Result<(), SqlError> {
     // The referencing type must cast implicitly to the referenced one: `numeric` cannot reference an integer column.
     let rank = |ty: TypeId| match ty {
         TypeId::INT2 | TypeId::INT4 | TypeId::INT8 => Some(0),
@@ -508,8 +515,8 @@ fn check_comparable(constraint: &str, from: &KeyColumn, to: &KeyColumn) -> Resul
         TypeId::FLOAT4 | TypeId::FLOAT8 => Some(2),
         _ => None,
     };
-    let lossy = rank(from.ty.id) > rank(to.ty.id) && rank(to.ty.id).is_some();
-    if !lossy && operator("=", Some(to.ty.id), from.ty.id).is_ok() {
+    let lossy = rank(from) > rank(to) && rank(to).is_some();
+    if !lossy && operator("=", Some(to), from).is_ok() {
         return Ok(());
     }
     Err(SqlError::new(
@@ -518,10 +525,10 @@ fn check_comparable(constraint: &str, from: &KeyColumn, to: &KeyColumn) -> Resul
     )
     .detail(format!(
         "Key columns \"{}\" and \"{}\" are of incompatible types: {} and {}.",
-        from.name,
-        to.name,
-        type_name(from.ty.id),
-        type_name(to.ty.id)
+        from_name,
+        to_name,
+        type_name(from),
+        type_name(to)
     )))
 }
 

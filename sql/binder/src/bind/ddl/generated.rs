@@ -8,11 +8,12 @@ use cairn_sql_types::kernel::CastContext;
 use cairn_sql_types::{SqlError, SqlState, Type};
 
 use super::alter_column_type::has_subquery;
-use super::alter_table::{AlterTableState, existing_column};
+use super::alter_state::AlterTableState;
+use super::alter_table::existing_column;
 use super::constraints::{KeyColumn, first_subquery_pos};
 use crate::bind::expr::bind_expr;
 use crate::bind::expr::coerce::{LocatedExpr, coerce_for_assignment, try_coerce};
-use crate::bind::expr::immutable::is_immutable;
+use crate::bind::routine::is_immutable_definition;
 use crate::bind::scope::{ScopeColumn, ScopeItem};
 use crate::bind::{Binder, Clause, error_at, type_name};
 use crate::ddl::{AlterTable, NewColumn, NewType};
@@ -55,7 +56,7 @@ fn bind_generation(
         let message = "cannot use subquery in column generation expression";
         return Err(error_at(SqlState::FEATURE_NOT_SUPPORTED, message, first_subquery_pos(syntax)));
     }
-    if !is_immutable(&bound.expr) {
+    if !is_immutable_definition(binder, &bound.expr) {
         return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, "generation expression is not immutable"));
     }
     let text = binder.deparse(&bound.expr, &|_, column| columns.get(column).map(|column| quote_ident(&column.name)))?;
@@ -154,12 +155,12 @@ impl Binder<'_> {
 /// Binds `ALTER COLUMN c DROP EXPRESSION [IF EXISTS]`.
 pub(super) fn drop_expression(
     binder: &mut Binder<'_>,
-    altered: &mut AlterTableState,
+    altered: &AlterTableState,
     column: &Name,
     if_exists: bool,
 ) -> Result<Option<AlterTable>, SqlError> {
     let index = existing_column(altered, column)?;
-    if std::mem::take(&mut altered.columns[index].generated) {
+    if altered.table.columns[index].generated {
         return Ok(Some(AlterTable::DropExpression { column: index }));
     }
     let message =
@@ -179,7 +180,7 @@ pub(super) fn set_expression(
     syntax: &ast::Expr,
 ) -> Result<AlterTable, SqlError> {
     let (column, table) = (existing_column(altered, name)?, &altered.table);
-    let own = &altered.columns[column];
+    let own = &table.columns[column];
     if !own.generated {
         let message = format!("column \"{}\" of relation \"{}\" is not a generated column", name.text, table.name);
         return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
@@ -193,7 +194,7 @@ pub(super) fn set_expression(
         return Err(SqlError::unsupported(format!("SET EXPRESSION {case}")));
     }
     let (text, value) =
-        bind_generation(binder, (&table.name, &altered.columns, altered.rel), (&name.text, own.ty), syntax)?;
+        bind_generation(binder, (&table.name, &altered.columns(), altered.rel), (&name.text, own.ty), syntax)?;
     altered.retyped.push(NewType { column, ty: own.ty, value, keeps: false, notes: own.notes.clone() });
     Ok(AlterTable::SetDefault { column, default: Some(text) })
 }

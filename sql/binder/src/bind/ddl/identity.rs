@@ -5,7 +5,8 @@ use std::sync::Arc;
 use cairn_sql_catalog::schema::{Identity, Oid, Sequence};
 use cairn_sql_types::{SqlError, SqlState, TypeId};
 
-use super::alter_table::{AlterTableState, existing_column};
+use super::alter_state::AlterTableState;
+use super::alter_table::existing_column;
 use super::columns::owned_sequence;
 use super::sequence::apply_sequence_options;
 use crate::bind::Binder;
@@ -31,19 +32,19 @@ pub(super) fn add_identity(
     let index = existing_column(altered, column)?;
     let shown = format!("column \"{}\" of relation \"{}\"", column.text, table.name);
     let refuse = |message: String| Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
-    let ty = altered.columns[index].ty;
-    if !matches!(ty.id, TypeId::INT2 | TypeId::INT4 | TypeId::INT8) {
+    let definition = &table.columns[index];
+    let ty = definition.ty;
+    if !matches!(definition.declared().id, TypeId::INT2 | TypeId::INT4 | TypeId::INT8) {
         let message = "identity column type must be smallint, integer, or bigint";
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
-    if !altered.not_null[index] {
+    if !definition.not_null {
         return refuse(format!("{shown} must be declared NOT NULL before identity can be added"));
     }
-    let definition = table.columns.get(index);
-    if definition.is_some_and(|column| column.identity.is_some()) {
+    if definition.identity.is_some() {
         return refuse(format!("{shown} is already an identity column"));
     }
-    if definition.is_some_and(|column| column.default.is_some()) {
+    if definition.default.is_some() {
         return refuse(format!("{shown} already has a default value"));
     }
     let new = NewColumn::plain(&column.text, ty);
@@ -53,28 +54,31 @@ pub(super) fn add_identity(
 
 pub(super) fn set_identity(
     binder: &mut Binder<'_>,
-    altered: &mut AlterTableState,
+    altered: &AlterTableState,
     column: &Name,
     always: Option<bool>,
     options: &[SequenceOption],
 ) -> Result<AlterTable, SqlError> {
     let index = existing_column(altered, column)?;
-    let Some(identity) = altered.table.columns.get(index).and_then(|column| column.identity) else {
+    let Some(identity) = altered.table.columns[index].identity else {
         return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, not_identity(altered, column)));
     };
-    let sequence = identity_sequence(binder, altered.table.oid, index)?;
-    let (sequence, restart) = apply_sequence_options(binder, (*sequence).clone(), options, false)?;
+    let sequence = match altered.sequences.get(&index) {
+        Some(changed) => changed.clone(),
+        None => Sequence::clone(&*identity_sequence(binder, altered.table.oid, index)?),
+    };
+    let (sequence, restart) = apply_sequence_options(binder, sequence, options, false)?;
     Ok(AlterTable::SetIdentity { column: index, identity: always.map_or(identity, identity_kind), sequence, restart })
 }
 
 pub(super) fn drop_identity(
     binder: &mut Binder<'_>,
-    altered: &mut AlterTableState,
+    altered: &AlterTableState,
     column: &Name,
     if_exists: bool,
 ) -> Result<Option<AlterTable>, SqlError> {
     let index = existing_column(altered, column)?;
-    if altered.table.columns.get(index).is_some_and(|column| column.identity.is_some()) {
+    if altered.table.columns[index].identity.is_some() {
         return Ok(Some(AlterTable::DropIdentity { column: index }));
     }
     let message = not_identity(altered, column);

@@ -17,7 +17,7 @@ use cairn_sql_parser::ast::{ExprKind, Name};
 pub(super) enum NewKey {
     /// The name and columns of a primary key by which the rows are stored.
     Clustered(String, Vec<usize>),
-    /// A unique index. Deferrable primary keys and those with INCLUDE are indexes too.
+    /// A unique index. So is a primary key that is deferrable, has INCLUDE or has a nondeterministic collation.
     Index(Index),
 }
 
@@ -36,7 +36,11 @@ pub(super) fn bind_key(
     let label = join_column_names(key.iter().chain(&include).map(|column| &*columns[*column].name));
     let name = choose_key_name(binder, schema, table, constraint, (!primary).then_some(label.as_str()), used_names)?;
     let deferral = constraint.attributes.deferral;
-    if primary && !deferral.is_deferrable() && include.is_empty() {
+    let is_nondeterministic = |at: &usize| {
+        let collation = columns[*at].value_type(binder).said.collation.oid();
+        collation.and_then(|oid| binder.catalog.collation(oid)).is_some_and(|own| own.nondeterministic)
+    };
+    if primary && !deferral.is_deferrable() && include.is_empty() && !key.iter().any(is_nondeterministic) {
         if !options.is_empty() {
             binder.notice(format!("storage parameters of primary key \"{name}\" are ignored"));
         }

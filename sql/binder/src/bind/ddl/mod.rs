@@ -7,13 +7,15 @@
 mod aggregate;
 mod alter_column_type;
 mod alter_object;
+mod alter_state;
 mod alter_table;
 mod choose_name;
 mod collation;
 mod column_options;
 pub(super) mod columns;
 mod comment;
-pub(super) mod constraints;
+pub(crate) mod constraints;
+mod conversion;
 pub(super) mod create_table;
 mod default_storage;
 mod defined_object;

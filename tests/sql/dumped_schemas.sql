@@ -1,0 +1,80 @@
+-- Definitions from the dumps of real applications.
+create extension pgcrypto with schema corpus;
+create table token (id uuid primary key default corpus.gen_random_uuid(), n int);
+insert into token (n) values (1), (2);
+select count(distinct id) from token;
+select public.gen_random_uuid();
+revoke all on function corpus.pgp_pub_encrypt(text, bytea), corpus.pgp_pub_decrypt(bytea, bytea), corpus.pgp_pub_decrypt_bytea(bytea, bytea, text), corpus.gen_random_uuid() from pg_monitor;
+grant all on function corpus.pgp_pub_encrypt_bytea(bytea, bytea) to pg_monitor;
+revoke all on function corpus.pgp_pub_encrypt(text) from pg_monitor;
+-- A key on an array of a composite type.
+create type op as enum ('eq', 'lt');
+create type filter as (column_name text, op op, value text);
+create table subscription (id int, entity regclass, filters filter[] not null default '{}') using heap;
+create unique index on subscription (entity, filters);
+insert into subscription values (1, 'token', default), (2, 'token', array[('a', 'eq', '1')::filter]), (3, 'token', array[('a', 'eq', null)::filter, null]), (4, 'token', '{"(a,lt,1)"}');
+do $$ begin insert into subscription values (5, 'token', '{"(a,eq,1)"}'); exception when unique_violation then raise notice 'duplicate'; end $$;
+insert into subscription values (5, 'token', array[('a', 'eq', null)::filter, null]) on conflict (entity, filters) do update set id = 6;
+update subscription set filters = filters || ('b', 'eq', '2')::filter where id = 4;
+select id from subscription where entity = 'token'::regclass and filters = array[('a', 'eq', '1')::filter];
+select id, filters from subscription where entity = 'token'::regclass order by filters;
+delete from subscription where id = 2;
+insert into subscription values (7, 'token', '{"(a,eq,1)"}');
+-- system_rows
+create table many as select generate_series(1, 100) id;
+select count(*) from many tablesample system_rows (5);
+create extension tsm_system_rows;
+select count(*), count(distinct m.id) from many m tablesample system_rows (5);
+select count(*) from many tablesample system_rows (0);
+select count(*) from many tablesample system_rows (1000) where id > 90;
+select count(*) from many tablesample system_rows (-1);
+select count(*) from many tablesample system_rows (null);
+select count(*) from many tablesample system_rows (1) repeatable (1);
+-- A primary key with a nondeterministic collation.
+create collation any_case (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
+create table account (name text collate any_case primary key, n int);
+insert into account values ('Ann', 1), ('bob', 2);
+insert into account values ('ANN', 3);
+insert into account values (null, 3);
+insert into account values ('BOB', 5) on conflict (name) do update set n = excluded.n;
+select * from account where name = 'ann';
+select name, n from account group by name order by name;
+select conname, pg_get_constraintdef(oid) from pg_constraint where conrelid = 'account'::regclass;
+create table member (name text collate any_case);
+insert into member values ('a'), ('A');
+do $$ begin alter table member add primary key (name); exception when unique_violation then raise notice 'duplicate'; end $$;
+delete from member where name collate "C" = 'A';
+create unique index member_name on member (name);
+alter table member add primary key using index member_name;
+insert into member values ('A');
+-- A SQL function that is inlined is as immutable as its body.
+create function canonical(text) returns text language sql as $$ select replace(lower($1), '-', '_') $$;
+create function is_short(text) returns boolean language sql stable as $$ select length($1) < 4 $$;
+create function stamped(text) returns text language sql as $$ select $1 || now()::text $$;
+create function guarded(text) returns text language sql security definer as $$ select lower($1) $$;
+create function procedural(text) returns text language plpgsql as $$ begin return lower($1); end $$;
+create table crate (id int primary key, name text, key text generated always as (canonical(name)) stored);
+insert into crate values (1, 'Serde-Json'), (2, 'a-b');
+create unique index on crate (canonical(name));
+create index on crate (id) where is_short(name);
+create index on crate (stamped(name));
+create index on crate (canonical(name || random()::text));
+create index on crate (guarded(name));
+create index on crate (procedural(name));
+insert into crate values (3, 'serde_json');
+select * from crate where canonical(name) = canonical('SERDE-json');
+select id from crate where is_short(name);
+-- Arguments of EXECUTE can run statements.
+create function add_row() returns int language plpgsql as $$ begin insert into many values (0); return 1; end $$;
+prepare added (bigint, text) as select $1 + count(*), $2 from many where id = 1;
+execute added (add_row(), 'a');
+begin;
+execute added (add_row() + add_row(), 'b');
+rollback;
+execute added (1 / (add_row() - 1), 'c');
+select count(*) from many where id = 0;
+deallocate added;
+-- Names and literals.
+select * from current_schema;
+select '"char"[]'::regtype, '"varchar"(3)'::regtype, '"filter"[]'::regtype;
+select '10' collate "C" - 1 - 2, 1 + '10' collate "C", '1' collate "C" || 2;
