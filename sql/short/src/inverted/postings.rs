@@ -225,7 +225,7 @@ impl PostingList {
 }
 
 /// Calls `add` with up to `wanted` primary keys from `target` on, of the entries with a prefix.
-fn read_token(
+pub(super) fn read_token(
     (shard, txn): (&Shard, &Txn),
     (space, prefix): (SpaceId, &[u8]),
     target: &[u8],

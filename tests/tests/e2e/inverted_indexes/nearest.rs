@@ -111,3 +111,39 @@ fn an_exact_search_that_skips_partitions_equals_a_scan() {
         assert_eq!(found, client.ok(&query("+ 0")).text(), "{}", query(""));
     }
 }
+
+#[test]
+fn a_search_by_trigrams_equals_a_scan_and_reads_few_rows() {
+    let server = Server::start(&[]);
+    for engine in ENGINES {
+        let mut client = server.connect();
+        client.ok(&format!(
+            "{EXTENSIONS}; create extension if not exists pg_trgm; drop table if exists item;
+             create table item (id int primary key, name text) using {engine};
+             insert into item select i, substr(md5(i::text), 1, 3 + i % 9) || ' ' || substr(md5((i % 300)::text), 1, 6)
+             from generate_series(1, 3000) i;
+             insert into item values (-1, null), (-2, ''), (-3, 'zzz'), (-4, 'zzzy x'), (-5, 'σοσ σος'), (-6, 'σοσ');
+             create index on item using gist (name gist_trgm_ops)"
+        ));
+        client.ok("analyze item");
+        let query = |distance: &str, added: &str, limit: u32| {
+            format!("select {distance}, id from item order by ({distance}) {added}, id limit {limit}")
+        };
+        for form in ["name <-> $", "$ <-> name", "name <->> $", "$ <<-> name", "name <->>> $", "$ <<<-> name"] {
+            let distance = form.replace('$', "'c81e7 c81e72'");
+            let (found, read) = with_rows_read(&mut client, &query(&distance, "", 5));
+            assert!(read < 200, "{distance}: {read} rows");
+            assert_eq!(found, client.ok(&query(&distance, "+ 0", 5)).text(), "{distance}");
+        }
+        // Few rows or none share a trigram with these operands.
+        for operand in ["'zzz'", "'σοσ σος'", "'qq'", "''", "(select null::text)"] {
+            for distance in [format!("name <-> {operand}"), format!("name <->> {operand}")] {
+                let [found, exact] = ["", "+ 0"].map(|added| client.ok(&query(&distance, added, 4)).text());
+                assert_eq!(found, exact, "{distance}");
+            }
+        }
+        client.ok("delete from item where id > 0; set cairn.executor = stepwise");
+        let last = "select id from item order by name <-> 'zzz' limit 1 offset 5";
+        assert_eq!(client.ok(last).value(), "-1");
+    }
+}

@@ -5,6 +5,7 @@
 
 mod cells;
 mod scan;
+mod trigrams;
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -13,6 +14,7 @@ use std::sync::Arc;
 use cairn_sql_binder::tree::{Expr, ExprSort, RelId};
 use cairn_sql_catalog::index_keys::KeyClass;
 use cairn_sql_types::TypeId;
+use cairn_sql_types::inverted::Class;
 use cairn_sql_types::packed::vector::Metric;
 
 use super::keys::{Key, KeyFinder};
@@ -29,6 +31,8 @@ pub(super) type Rank = u64;
 
 /// The rank of a NULL distance, which comes last.
 pub(super) const NULL_RANK: Rank = u64::MAX;
+
+const TRIGRAMS: KeyClass = KeyClass::Hashed(Class::Trigram);
 
 /// Primary keys, the one with the least rank first.
 pub(super) type Queue = BinaryHeap<Reverse<(Rank, RowKey)>>;
@@ -75,23 +79,35 @@ pub(crate) fn find_nearest(
     let Expr::Call { function, args, .. } = &order.expr else { return None };
     let ([left, right], false) = (args.as_slice(), order.descending || order.nulls_first) else { return None };
     let keys = KeyFinder { shape, rel, conjuncts, is_known }.keys(&mut Vec::new());
-    let (key, operand) = [(left, right), (right, left)].into_iter().find_map(|(indexed, operand)| {
-        let mut own = keys.iter().filter(|key| key.position.is_some() && !key.may_drift && key.is(indexed));
-        let key = own.find(|key| is_distance(key.class, function.name, operand.ty().id))?;
-        is_known(operand).then(|| (key.clone(), operand.clone()))
-    })?;
+    let (key, operand) =
+        [(left, right, false), (right, left, true)].into_iter().find_map(|(indexed, operand, commuted)| {
+            let mut own = keys.iter().filter(|key| key.position.is_some() && !key.may_drift && key.is(indexed));
+            let key = own.find(|key| is_distance(key.class, function.name, commuted, operand.ty().id))?;
+            is_known(operand).then(|| (key.clone(), operand.clone()))
+        })?;
     // The scan takes over the whole filter, so that it learns the LIMIT. It tests more rows than it returns.
     let is_plain = |conjunct: &&Expr| !is_volatile(conjunct) && !conjunct.any(Expr::needs_core);
     let mut filter: Vec<Expr> = Vec::new();
     if conjuncts.iter().all(is_plain) {
         filter.extend(conjuncts.iter().copied().cloned());
         filter.sort_by_cached_key(Expr::condition_cost);
+    } else if key.predicate.is_some() && key.class == TRIGRAMS {
+        // This search also reads the table, and must not measure the rows that the predicate excludes.
+        return None;
     }
     Some((Search::by_distance(Nearest { key, distance: order.expr.clone() }, filter), vec![operand]))
 }
 
-fn is_distance(class: KeyClass, function: &str, operand: TypeId) -> bool {
+/// Returns whether a class supports a function. The indexed value is its second argument if `commuted` is set.
+fn is_distance(class: KeyClass, function: &str, commuted: bool, operand: TypeId) -> bool {
     match class {
+        // A word similarity is bounded only if it looks for the operand in the indexed value.
+        KeyClass::Hashed(Class::Trigram) => match function.trim_start_matches("strict_") {
+            "similarity_dist" => true,
+            "word_similarity_dist_op" => commuted,
+            "word_similarity_dist_commutator_op" => !commuted,
+            _ => false,
+        },
         KeyClass::Geometry => {
             matches!(operand, TypeId::POINT | TypeId::BOX | TypeId::CIRCLE)
                 && (function.starts_with("dist_") || function.ends_with("_distance"))

@@ -13,7 +13,8 @@ use cairn_sql_catalog::index_keys::KeyClass;
 use cairn_sql_types::Datum;
 
 use super::cells::Cells;
-use super::{Frontier, NULL_RANK, Nearest, Queue, Rank};
+use super::trigrams::Trigrams;
+use super::{Frontier, NULL_RANK, Nearest, Queue, Rank, TRIGRAMS};
 use crate::api::Stop;
 use crate::exec::evaluator::{Evaluator, Expressions};
 use crate::exec::scan::{RowUsage, SEEK_UNITS, ScanTarget, fetch_together};
@@ -106,6 +107,9 @@ impl NearestScan {
         }
         let (key, operand) = (&self.plan.nearest.key, self.operands.values(cx)?.pop().unwrap_or(Datum::Null));
         self.plan.target.shape.counters(cx.exec).add_to_index(key.index.oid, RelationCounter::Scans);
+        if key.class == TRIGRAMS {
+            return Ok(Box::new(Trigrams::new(key, self.plan.target.shape.table.space, &operand, cx.exec.eval)?));
+        }
         let KeyClass::Vector(metric) = key.class else {
             return Ok(Box::new(Cells::new(key.index.space, key.position.unwrap_or(0), &operand)));
         };
@@ -155,7 +159,8 @@ impl NearestScan {
         let (ScanTarget { shape, output, .. }, progress) = (&*self.plan.target, &mut self.progress);
         cx.work.count(SEEK_UNITS)?;
         // The analytics executor would read all rows instead.
-        cx.work.allow(if progress.is_approximate { SEEK_UNITS } else { 0 });
+        let saves_work = progress.is_approximate || self.plan.nearest.key.class == TRIGRAMS;
+        cx.work.allow(if saves_work { SEEK_UNITS } else { 0 });
         let is_candidate = matches!(next, Phase::Filter);
         let queue = if is_candidate { &mut progress.candidates } else { &mut progress.accepted };
         let Some(Reverse((_, key))) = queue.peek() else { return Ok(Phase::Choose) };
@@ -188,6 +193,7 @@ impl NearestScan {
     fn measure(&mut self, cx: &mut Context<'_, '_>) -> Result<Phase, Stop> {
         let rank = match self.distance.values(cx)?.pop() {
             Some(Datum::Float8(distance)) => float_ordinal(distance),
+            Some(Datum::Float4(distance)) => float_ordinal(distance.into()),
             _ => NULL_RANK,
         };
         let Progress { measured, key, memory, .. } = &mut self.progress;
