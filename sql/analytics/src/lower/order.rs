@@ -1,8 +1,8 @@
 //! Greedy ordering of inner joins.
 //!
 //! Of all pairs of units that an equality connects, the pair with the smallest estimated result is joined first. Pairs
-//! that [an array condition](super::one_of) connects come next, and cross joins last, smallest first. The estimates
-//! are:
+//! that [an array condition](super::one_of) connects come next, then those that any other condition connects, and cross
+//! joins last, smallest first. The estimates are:
 //!
 //! ```text
 //! equalities cover a unique key of one side     left * right / rows of the key's table
@@ -98,7 +98,8 @@ impl Lowerer {
                 (None, None) if self.connect_by_subquery(&mut units, late, open)? => continue,
                 (None, None) if units.len() > 1 => {
                     units.sort_by_key(|unit| unit.rows);
-                    let pair = pair_by_elements(&units, open).unwrap_or((0, 1));
+                    let pair =
+                        pair_by_elements(&units, open).or_else(|| pair_by_condition(&units, open)).unwrap_or((0, 1));
                     self.join_pair(&mut units, pair, open)?
                 }
                 (None, None) if waiting.is_empty() => return Ok(units.remove(0)),
@@ -199,6 +200,18 @@ fn pair_by_elements(units: &[Unit], open: &[Tree]) -> Option<(usize, usize)> {
     let looks =
         |a: usize, b: usize| conditions.iter().any(|one| is_split(one.operand, &one.array, &units[a], &units[b]));
     pairs(units).find(|(a, b)| looks(*a, *b) || looks(*b, *a))
+}
+
+/// Returns the pair with the fewest combinations of rows among those whose join a condition filters.
+fn pair_by_condition(units: &[Unit], open: &[Tree]) -> Option<(usize, usize)> {
+    let conditions: Vec<FxHashSet<RelId>> = open.iter().map(rels).collect();
+    let connects = |used: &FxHashSet<RelId>, a: &Unit, b: &Unit| {
+        !used.is_disjoint(&a.rels)
+            && !used.is_disjoint(&b.rels)
+            && used.iter().all(|rel| a.rels.contains(rel) || b.rels.contains(rel))
+    };
+    let connected = pairs(units).filter(|(a, b)| conditions.iter().any(|used| connects(used, &units[*a], &units[*b])));
+    connected.min_by_key(|(a, b)| units[*a].rows.saturating_mul(units[*b].rows))
 }
 
 fn pairs(units: &[Unit]) -> impl Iterator<Item = (usize, usize)> {
