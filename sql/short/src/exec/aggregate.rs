@@ -17,6 +17,9 @@ use super::sort::{SortColumn, Sorter, compare_rows};
 use super::{Context, Memory, Node, Operator};
 use crate::api::Stop;
 
+/// The size up to which the state of an aggregate is measured after every row.
+const SMALL_STATE_BYTES: usize = 512;
+
 /// The plan of an [`Aggregate`].
 pub(crate) struct AggregatePlan {
     pub(crate) input: RegisterId,
@@ -87,8 +90,10 @@ struct Groups {
 /// The state of one call in one group.
 struct Call {
     state: Box<dyn AggregateState>,
-    /// The size of the state after the last row, unless the call has a buffer.
+    /// The size of the state when it was last measured, unless the call has a buffer.
     bytes: usize,
+    /// The size of the arguments that a large state has consumed since then.
+    unmeasured_bytes: usize,
     buffer: Option<Box<CallBuffer>>,
 }
 
@@ -210,7 +215,7 @@ impl Groups {
         let call = |plan: &CallPlan| {
             let is_buffered = plan.distinct.is_some() || !plan.order.is_empty();
             let state = (plan.kernel.state)(&plan.types);
-            Call { bytes: state.bytes(), state, buffer: is_buffered.then(Box::default) }
+            Call { bytes: state.bytes(), unmeasured_bytes: 0, state, buffer: is_buffered.then(Box::default) }
         };
         self.calls.extend(plan.calls.iter().map(call));
         self.count += 1;
@@ -255,6 +260,14 @@ impl Call {
         }
         let Some(buffer) = &mut self.buffer else {
             guard::catch(|| self.state.update(cx.exec.eval, args)).map_err(Stop::Error)?;
+            // Measuring visits every value that the state has collected, so doing it for each row would be quadratic.
+            if self.bytes > SMALL_STATE_BYTES {
+                self.unmeasured_bytes += bytes_of(args);
+                if self.unmeasured_bytes < self.bytes / 8 {
+                    return Ok(0);
+                }
+                self.unmeasured_bytes = 0;
+            }
             let before = std::mem::replace(&mut self.bytes, self.state.bytes());
             return Ok(self.bytes.saturating_sub(before));
         };
