@@ -2,7 +2,7 @@
 //! catalog records only which extensions were created. Name lookup hides the objects of the others; see
 //! [`Catalog::has_extension`].
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use cairn_sql_types::TypeId;
 use cairn_sql_types::extension::ALL_TYPES;
@@ -140,7 +140,9 @@ impl Catalog {
 
     /// Returns the extension type of this name in a schema.
     pub(crate) fn extension_type(&self, schema: Oid, name: &str) -> Option<TypeId> {
-        let found = ALL_TYPES.into_iter().find(|ty| ty.internal_name().as_deref() == Some(name))?;
+        static NAMES: LazyLock<Vec<(String, TypeId)>> =
+            LazyLock::new(|| ALL_TYPES.into_iter().filter_map(|ty| Some((ty.internal_name()?, ty))).collect());
+        let &(_, found) = NAMES.iter().find(|(own, _)| own == name)?;
         (self.extension_schema(found.extension()) == Some(schema)).then_some(found)
     }
 }

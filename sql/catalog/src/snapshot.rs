@@ -15,6 +15,7 @@ use crate::routine::Routines;
 use crate::schema::{Oid, Relation, Schema, Sequence, Table, TableKey, TableKind, View};
 use crate::shared::CatalogLocation;
 use crate::shared_map::SharedMap;
+use crate::system::row_cache::{RowCache, read_only_copy};
 use crate::temporary::VERSIONS_BITS;
 
 /// A snapshot of all objects in one database. Clones share their unchanged parts, so a transaction with DDL can cheaply
@@ -38,6 +39,8 @@ pub struct Catalog {
     used_by_defaults: SharedMap<Oid, Vec<Oid>>,
     /// The tables that depend on user-defined types, so that changing a type need not scan all tables.
     typed: SharedMap<Oid, Oid>,
+    /// For each constraint its table.
+    constrained: SharedMap<Oid, Oid>,
     /// The tables that have storage parameters, which every DDL statement checks.
     with_options: SharedMap<Oid, Oid>,
     /// For each partitioned table the bounds of its partitions.
@@ -65,6 +68,7 @@ pub struct Catalog {
     pub(crate) placements: Vec<Arc<crate::shared_placement::SharedPlacement>>,
     pub(crate) listed: ListedObjects,
     pub(crate) view_columns: Arc<crate::system::column_usage::ViewColumns>,
+    pub(crate) row_cache: RowCache,
     /// The changes of a private catalog.
     pub(crate) uncommitted: Option<Box<crate::changes::Uncommitted>>,
     pub(crate) change_times: crate::changes::ChangeTimes,
@@ -75,13 +79,13 @@ pub struct Catalog {
 pub(crate) struct ListedObjects(Option<Arc<[Oid]>>);
 
 impl ListedObjects {
-    /// Returns the objects, or `None` if all are listed.
+    /// Returns the objects in ascending order, or `None` if all are listed.
     pub(crate) fn objects(&self) -> Option<&[Oid]> {
         self.0.as_deref()
     }
 
     pub(crate) fn contains(&self, object: Oid) -> bool {
-        self.objects().is_none_or(|listed| listed.contains(&object))
+        self.objects().is_none_or(|listed| listed.binary_search(&object).is_ok())
     }
 }
 
@@ -195,6 +199,7 @@ impl Catalog {
     /// Sets `rewritten_at` of every table marked by [`crate::Edit::mark_rewritten`]. Called once, when the change
     /// commits at `at`.
     pub fn stamp_rewrites(&mut self, at: Timestamp) {
+        self.row_cache = RowCache::default();
         crate::changes::stamp(self, at);
         for oid in std::mem::take(&mut self.rewritten) {
             if let Some(table) = self.table(oid).filter(|table| table.rewritten_at == Timestamp::MAX) {
@@ -216,6 +221,7 @@ impl Catalog {
     }
 
     pub(crate) fn remove_schema(&mut self, oid: Oid) {
+        self.row_cache = RowCache::default();
         if let Some(schema) = self.schemas.remove(&oid) {
             self.schema_names.remove(&schema.name);
         }
@@ -224,6 +230,7 @@ impl Catalog {
     /// Adds a relation, or replaces one without changing its names. For a table, also adds its indexes, including that
     /// of its primary key.
     pub(crate) fn add(&mut self, relation: Relation) {
+        self.row_cache = RowCache::default();
         match &relation {
             Relation::Table(table) => self.add_parts(table),
             Relation::View(view) => drop(self.views.insert(view.oid, view.clone())),
@@ -252,6 +259,11 @@ impl Catalog {
             self.name(table.schema, name.clone(), *oid);
             self.relations.insert(*oid, Relation::PrimaryKey(table.clone()));
         }
+        for constraint in constraints_of(table) {
+            if self.constrained.get(&constraint) != Some(&table.oid) {
+                self.constrained.insert(constraint, table.oid);
+            }
+        }
         if table.names_user_types() || table.partitioning.of_type.is_some() {
             self.typed.insert(table.oid, table.oid);
         }
@@ -275,6 +287,7 @@ impl Catalog {
     /// Removes a relation and, for a table, its indexes.
     pub(crate) fn remove(&mut self, oid: Oid) {
         let Some(relation) = self.relations.remove(&oid) else { return };
+        self.row_cache = RowCache::default();
         let (schema, name, _) = relation.identity();
         // Another relation may have taken the name since.
         if self.names.get(&schema).and_then(|names| names.get(&name)) == Some(&oid) {
@@ -285,6 +298,9 @@ impl Catalog {
         self.with_options.remove(&oid);
         match relation {
             Relation::Table(table) => {
+                for constraint in constraints_of(&table) {
+                    self.constrained.remove(&constraint);
+                }
                 self.unlink_partition(&table);
                 crate::inheritance::unlink(self, &table);
                 let primary = match &table.key {
@@ -401,8 +417,9 @@ impl Catalog {
 
     /// Returns a copy that lists only these objects, for system queries that are restricted to them.
     #[must_use]
-    pub fn only(&self, relations: Vec<Oid>) -> Self {
-        Self { listed: ListedObjects(Some(relations.into())), ..self.clone() }
+    pub fn only(&self, mut relations: Vec<Oid>) -> Self {
+        relations.sort_unstable();
+        Self { listed: ListedObjects(Some(relations.into())), ..read_only_copy(self) }
     }
 
     /// Assigns a version that no other catalog in this process has had. Incrementing would be wrong: an aborted change
@@ -428,9 +445,31 @@ impl Catalog {
     }
 }
 
+pub(crate) fn relation_oids(catalog: &Catalog) -> impl Iterator<Item = Oid> {
+    catalog.relations.keys().copied()
+}
+
+pub(crate) fn relation_count(catalog: &Catalog) -> usize {
+    catalog.relations.len()
+}
+
+/// Returns the table that has a key, a check or a foreign key with this OID.
+pub(crate) fn table_of_constraint(catalog: &Catalog, constraint: Oid) -> Option<&Arc<Table>> {
+    catalog.table(*catalog.constrained.get(&constraint)?)
+}
+
 /// Returns the tables that have storage parameters, without visiting the others.
 pub(crate) fn tables_with_options(catalog: &Catalog) -> impl Iterator<Item = &Arc<Table>> {
     catalog.with_options.values().filter_map(|oid| catalog.table(*oid))
+}
+
+fn constraints_of(table: &Table) -> impl Iterator<Item = Oid> {
+    let primary = match &table.key {
+        TableKey::Primary { oid, .. } => Some(crate::system::primary_constraint(*oid)),
+        TableKey::RowId => None,
+    };
+    let keys = table.indexes.iter().filter_map(|index| index.constraint).chain(primary);
+    keys.chain(table.checks.iter().map(|check| check.oid)).chain(table.foreign_keys.iter().map(|key| key.oid))
 }
 
 /// Returns the sequences that a table's defaults name, as in `nextval('16385'::regclass)`.

@@ -125,10 +125,8 @@ impl Catalog {
         if !ty.is_user_defined() {
             return ty.internal_name();
         }
-        match ty.element() {
-            Some(element) => self.user_type(element).map(|found| array_name(self, Oid(found.schema), &found.name)),
-            None => self.user_type(ty).map(|found| found.name.to_string()),
-        }
+        let (schema, name) = schema_and_name(self, ty.element().unwrap_or(ty))?;
+        Some(if ty.element().is_some() { array_name(self, schema, &name) } else { name.to_string() })
     }
 
     /// Returns the schema of a type.
@@ -173,6 +171,17 @@ pub fn nested_types(catalog: &Catalog, outer: impl IntoIterator<Item = TypeId>) 
         }
         Some(next)
     })
+}
+
+/// Returns the schema and name of a [`Catalog::user_type`], without building the attributes of a row type.
+fn schema_and_name(catalog: &Catalog, ty: TypeId) -> Option<(Oid, Arc<str>)> {
+    let (kind, object) = (ty.user_kind()?, Oid(ty.object()?));
+    if let Some(found) = catalog.types.by_object.get(&object) {
+        return (found.id == ty).then(|| (Oid(found.schema), found.name.clone()));
+    }
+    let relation = catalog.relation_by_oid(object).filter(|own| kind == UserKind::Composite && has_row_type(own))?;
+    let (schema, name, _) = relation.identity();
+    Some((schema, name))
 }
 
 /// Looks up a type that is neither built in nor an array.

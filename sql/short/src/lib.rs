@@ -14,7 +14,7 @@
 //!
 //! It can run any query shape. The session sends a query that reads much of large tables to the analytics executor
 //! instead, by [`ShortPlan::estimated_micros`] or when it exceeds [`Limits::rows_visited_max`]. The analytics executor can
-//! also find the rows of a write ([`ShortPlan::row_query`]), and it supplies those of files and whole catalogs.
+//! also find the rows of a write ([`ShortPlan::row_query`]), and it supplies those of files and statistics views.
 //!
 //! # Invariants
 //!

@@ -119,3 +119,67 @@ fn a_write_finds_the_rows_of_a_subquery_by_its_index() {
     one.ok("commit");
     other.ok("commit");
 }
+
+#[test]
+fn explain_names_the_executor_that_runs_a_join() {
+    let server = Server::start(&[]);
+    let mut client = table(&server, ", primary key (id))");
+    client.ok("create table span as select i % 240 * 10 lo, i % 240 * 10 + 9 hi from generate_series(1, 720) i");
+    client.ok("analyze");
+    let near = "from t y where y.id between x.id - 20 and x.id + 20";
+    let previous = "select v from t y where y.id < x.id order by y.id desc limit 1";
+    for (query, count, executor) in [
+        (format!("select count(*) from t x where id <= 3000 and v > (select avg(v) - 1 {near})"), 2981, "short"),
+        (format!("select count(*) from t x where v % 10 = 0 and exists (select {near} and y.v > x.v)"), 9999, "short"),
+        (format!("select count(*) from t x where v - 1 = ({previous})"), ROWS - 1, "short"),
+        ("select count(*) from t x join t y on y.id between x.v and x.v + 1".to_owned(), 2 * ROWS - 1, "short"),
+        ("select count(*) from span a join span b on a.lo < b.hi".to_owned(), 260_280, "analytics"),
+        (
+            "select count(*) from t join span a on id between a.lo and a.hi join span b on id between b.lo and b.hi \
+             where v <= 1000"
+                .to_owned(),
+            9000,
+            "",
+        ),
+    ] {
+        assert_counts(&server, &mut client, &[(&query, count)]);
+        let [expected, actual] = ["", "analyze"].map(|option| client.ok(&format!("explain {option} {query}")).text());
+        let name = |plan: &str| plan.split(';').find(|line| line.starts_with("Executor: ")).map(str::to_owned);
+        assert!(
+            name(&expected) == name(&actual) && expected.contains(&format!("Executor: {executor}")),
+            "{expected}\n{actual}"
+        );
+    }
+}
+
+#[test]
+fn inequalities_connect_the_relations_of_an_analytical_join() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    client.ok("create table event as select 5 at from generate_series(1, 1000);
+        create table span as select i % 240 * 10 lo, i % 240 * 10 + 9 hi from generate_series(1, 720) i");
+    client.ok("set cairn.executor = analytics");
+    let query =
+        "select count(*) from event join span a on at between a.lo and a.hi join span b on at between b.lo and b.hi";
+    let plan = client.ok(&format!("explain (analyze, costs off, timing off) {query}")).text();
+    assert!(plan.contains("Nested Loop  (actual rows=3000 "), "{plan}");
+    assert_eq!(client.ok(query).value(), "9000");
+}
+
+#[test]
+fn aggregates_collect_their_inputs_in_linear_time() {
+    let server = Server::start(&[]);
+    let mut client = table(&server, ")");
+    client.ok("create type pair as (n int, s text);
+        create function later(a pair, b pair) returns pair language sql strict as 'select b';
+        create aggregate latest(pair) (sfunc = later, stype = pair); set cairn.executor = short");
+    assert_counts(
+        &server,
+        &mut client,
+        &[
+            ("select cardinality(array_agg((id, s))) from t", ROWS + 1),
+            ("select percentile_disc(0.5) within group (order by v) from t", ROWS / 2),
+            ("select (latest((id, s)::pair)).n from t where id > 0", ROWS),
+        ],
+    );
+}

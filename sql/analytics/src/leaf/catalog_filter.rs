@@ -38,5 +38,5 @@ fn of_tree(relation: &SystemRelation, tree: &Tree, run: &Run) -> Option<Vec<Oid>
     };
     let key = SystemKey::of(relation, place)?;
     let is_key = |value: &Datum| matches!(value, Datum::Null | Datum::Oid(_) | Datum::Text(_));
-    values.iter().all(is_key).then(|| key.objects(&run.catalog, &values))
+    values.iter().all(is_key).then(|| key.objects(&run.catalog, &values))?
 }

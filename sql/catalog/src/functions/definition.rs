@@ -186,6 +186,10 @@ impl Call<'_> {
 
     fn constraint_definition(&self) -> Option<String> {
         let oid = self.oid(0);
+        let table = crate::snapshot::table_of_constraint(self.catalog, oid);
+        if let Some(definition) = table.and_then(|table| self.table_constraint_definition(table, oid)) {
+            return Some(definition);
+        }
         if let Some((table, key)) = crate::system::referenced_partitions::find(self.catalog, oid) {
             return self.foreign_definition(table, &key);
         }
@@ -194,34 +198,33 @@ impl Call<'_> {
             let not_valid = if check.not_valid { " NOT VALID" } else { "" };
             return Some(check_text_definition(&check.expression, self.boolean(1)) + not_valid);
         }
-        self.catalog.tables().find_map(|table| {
-            if let TableKey::Primary { oid: own, columns, .. } = &table.key
-                && crate::system::primary_constraint(*own) == oid
-            {
-                return Some(format!("PRIMARY KEY ({})", column_list(table, columns)));
-            }
-            let mut of_triggers = table.triggers.iter().filter_map(|trigger| trigger.constraint.as_ref());
-            if let Some(own) = of_triggers.find(|own| own.oid == oid.0) {
-                return Some(format!("TRIGGER{}", deferral_words(own.deferral())));
-            }
-            let unique = table.indexes.iter().find(|index| index.constraint == Some(oid));
-            if let Some(index) = unique {
-                return Some(match index.is_exclusion() {
-                    true => {
-                        exclusion_definition(self.catalog, &self.facts.search_path, table, index, self.boolean(1))
-                            + deferral_words(index.deferral)
-                    }
-                    false => key_definition(table, index),
-                });
-            }
-            let check = table
-                .checks
-                .iter()
-                .find(|check| check.oid == oid)
-                .map(|check| check_definition(check, self.boolean(1)));
-            let foreign = || table.foreign_keys.iter().find(|key| key.oid == oid);
-            check.or_else(|| foreign().and_then(|key| self.foreign_definition(table, key)))
-        })
+        self.catalog.tables().find_map(|table| self.table_constraint_definition(table, oid))
+    }
+
+    fn table_constraint_definition(&self, table: &Table, oid: Oid) -> Option<String> {
+        if let TableKey::Primary { oid: own, columns, .. } = &table.key
+            && crate::system::primary_constraint(*own) == oid
+        {
+            return Some(format!("PRIMARY KEY ({})", column_list(table, columns)));
+        }
+        let mut of_triggers = table.triggers.iter().filter_map(|trigger| trigger.constraint.as_ref());
+        if let Some(own) = of_triggers.find(|own| own.oid == oid.0) {
+            return Some(format!("TRIGGER{}", deferral_words(own.deferral())));
+        }
+        let unique = table.indexes.iter().find(|index| index.constraint == Some(oid));
+        if let Some(index) = unique {
+            return Some(match index.is_exclusion() {
+                true => {
+                    exclusion_definition(self.catalog, &self.facts.search_path, table, index, self.boolean(1))
+                        + deferral_words(index.deferral)
+                }
+                false => key_definition(table, index),
+            });
+        }
+        let check =
+            table.checks.iter().find(|check| check.oid == oid).map(|check| check_definition(check, self.boolean(1)));
+        let foreign = || table.foreign_keys.iter().find(|key| key.oid == oid);
+        check.or_else(|| foreign().and_then(|key| self.foreign_definition(table, key)))
     }
 
     fn foreign_definition(&self, table: &Table, key: &ForeignKey) -> Option<String> {
@@ -315,10 +318,8 @@ impl Call<'_> {
         }
         let column = self.catalog.table(oid).and_then(|table| table.column(self.text(1)));
         let Some((column, _)) = column else { return Ok(Datum::Null) };
-        let owned = self.catalog.relations().find_map(|relation| match relation {
-            Relation::Sequence(sequence) if sequence.owned_by == Some((oid, column)) => Some(sequence),
-            _ => None,
-        });
+        let mut sequences = self.catalog.owned_sequences(oid).iter().filter_map(|(_, own)| self.catalog.sequence(*own));
+        let owned = sequences.find(|sequence| sequence.owned_by == Some((oid, column)));
         Ok(match owned {
             None => Datum::Null,
             Some(sequence) => {

@@ -168,28 +168,45 @@ pub fn with_row_counts(
     facts: &Facts,
 ) -> Option<Vec<Vec<Datum>>> {
     let column = relation.columns.iter().position(|(name, _)| *name == "reltuples").filter(|at| reads(*at))?;
+    let mut rows = rows.to_vec();
+    for row in &mut rows {
+        row[column] = row_count(catalog, facts, &row[0]);
+    }
+    Some(rows)
+}
+
+/// Returns whether [`row_count`] never reads from disk, because all user tables are in memtx.
+#[doc(hidden)]
+pub fn are_counts_in_memory(catalog: &Catalog) -> bool {
+    let is_all_memtx = || catalog.tables().all(|table| table.schema == Oid::PG_CATALOG || &*table.engine == "memtx");
+    *crate::system::row_cache::VersionCache::of(catalog).is_all_memtx.get_or_init(is_all_memtx)
+}
+
+/// Returns `reltuples` of the relation with this OID.
+#[doc(hidden)]
+pub fn row_count(catalog: &Catalog, facts: &Facts, oid: &Datum) -> Datum {
     // The size of a remote table is unknown until ANALYZE or a size function has fetched it.
     let count = |table: &Table| {
         (table.clusters.is_empty() || facts.sizes_there.contains_key(&table.space))
             .then(|| count_rows(facts, table.space))
     };
-    let mut rows = rows.to_vec();
-    for row in &mut rows {
-        let Some(Datum::Oid(oid)) = row.first() else { continue };
-        let estimate: Option<i64> = match catalog.relation_by_oid(Oid(*oid)) {
-            Some(Relation::Table(table)) if table.is_partitioned() => {
-                catalog.descendants(table).into_iter().filter(|own| !own.is_partitioned()).map(|own| count(own)).sum()
-            }
-            Some(Relation::Index(table, index))
-                if !index.is_total() && !index.inverted && table.clusters.is_empty() =>
-            {
-                Some(count_rows(facts, index.space))
-            }
-            Some(Relation::Table(table) | Relation::Index(table, _) | Relation::PrimaryKey(table)) => count(table),
-            Some(Relation::Sequence(_)) => Some(1),
-            _ => None,
-        };
-        row[column] = Datum::Float4(estimate.unwrap_or(-1) as f32);
-    }
-    Some(rows)
+    let relation = if let Datum::Oid(oid) = oid { catalog.relation_by_oid(Oid(*oid)) } else { None };
+    let estimate: Option<i64> = match relation {
+        // The large objects are in vinyl, whose estimate is good enough for them.
+        Some(Relation::Table(table) | Relation::Index(table, _) | Relation::PrimaryKey(table))
+            if table.schema == Oid::PG_CATALOG =>
+        {
+            Some(rows(facts, table))
+        }
+        Some(Relation::Table(table)) if table.is_partitioned() => {
+            catalog.descendants(table).into_iter().filter(|own| !own.is_partitioned()).map(|own| count(own)).sum()
+        }
+        Some(Relation::Index(table, index)) if !index.is_total() && !index.inverted && table.clusters.is_empty() => {
+            Some(count_rows(facts, index.space))
+        }
+        Some(Relation::Table(table) | Relation::Index(table, _) | Relation::PrimaryKey(table)) => count(table),
+        Some(Relation::Sequence(_)) => Some(1),
+        _ => None,
+    };
+    Datum::Float4(estimate.unwrap_or(-1) as f32)
 }

@@ -142,6 +142,11 @@ pub(crate) fn default_oid(table: Oid, column: usize) -> Oid {
     Oid(table.0.wrapping_mul(2048).wrapping_add(column as u32))
 }
 
+/// Returns the OIDs of all tables that could have a default with this OID.
+pub(super) fn tables_with_default(default: Oid) -> impl Iterator<Item = Oid> {
+    (0..2048).map(move |lost_bits| Oid((lost_bits << 21) | (default.0 / 2048)))
+}
+
 /// pg_attrdef
 pub(super) fn defaults(catalog: &Catalog) -> Vec<Vec<Datum>> {
     let mut rows = Vec::new();

@@ -23,8 +23,10 @@ use cairn_sql_types::{Datum, TypeId, functions};
 
 use super::column_usage::{self, Definition, Resolver, columns_read};
 use super::columns::{PG_DEPEND, PG_LANGUAGE, PG_REWRITE};
-use super::constraints::{default_oid, target_index};
+use super::constraints::{default_oid, tables_with_default, target_index};
+use super::keys::object_of_type;
 use super::primary_constraint;
+use super::routines::listed_routines;
 use super::row::Row;
 use crate::check_text::{self, uses};
 use crate::comment::class;
@@ -43,6 +45,9 @@ fn rule_of(view: Oid) -> Oid {
 pub(crate) fn view_of(rule: Oid) -> Oid {
     Oid(rule.0 & 0x7fff_ffff)
 }
+
+/// The object that stands for policies, casts, operators and the members of extensions in [`Catalog::only`].
+const OTHER_OBJECTS: Oid = Oid(0);
 
 /// An object address: the class, the object, and a column number or 0.
 type ObjectAddress = (Oid, Oid, i32);
@@ -88,7 +93,7 @@ impl Rows {
 
     /// Records the types that domains, composite types and functions use, which a dump must create first.
     fn types_and_functions(&mut self, catalog: &Catalog, resolve: Resolver) {
-        for ty in catalog.user_types() {
+        for ty in catalog.user_types().filter(|ty| catalog.listed.contains(object_of_type(ty.id))) {
             let address = (class::TYPE, Oid(ty.id.0), 0);
             self.add(address, (class::SCHEMA, Oid(ty.schema), 0), "n");
             self.array_type(ty.id);
@@ -115,7 +120,7 @@ impl Rows {
                 self.add((class::TYPE, Oid(ty.id.0), 0), (class::TYPE, Oid(range.0), 0), "i");
             }
         }
-        for routine in catalog.routines() {
+        for routine in listed_routines(catalog) {
             let declared = routine.parameters.iter().map(|own| own.ty).chain([routine.result]).map(TypeId);
             let defaults = routine.parameters.iter().filter_map(|own| own.default.as_deref()).flat_map(named_types);
             let state = routine.aggregate().map(|aggregate| TypeId(aggregate.state));
@@ -153,7 +158,7 @@ impl Rows {
                     let own = (if member.slot.is_function { PG_AMPROC } else { PG_AMOP }, member.oid, 0);
                     self.add(own, address, if set.class.is_some() { "i" } else { "a" });
                 }
-                for table in catalog.tables() {
+                for table in every_table(catalog) {
                     if table.partition_key().is_some_and(|key| key.expressions().any(|text| object.is_used_in(text))) {
                         self.add((class::RELATION, table.oid, 0), address, "n");
                     }
@@ -174,7 +179,8 @@ impl Rows {
                 self.add((class::FUNCTION, routine.oid(), 0), address, "n");
             }
             let domains = catalog.user_types().filter_map(|ty| ty.domain()).flat_map(|domain| &domain.checks);
-            let tables = catalog.tables().flat_map(|table| &table.checks).map(|check| (check.oid, &check.expression));
+            let tables =
+                every_table(catalog).flat_map(|table| &table.checks).map(|check| (check.oid, &check.expression));
             let checks = domains.map(|check| (Oid(check.oid), &check.expression)).chain(tables);
             for (check, _) in checks.filter(|(_, text)| object.is_used_in(text)) {
                 self.add((class::CONSTRAINT, check, 0), address, "n");
@@ -401,14 +407,62 @@ pub(super) fn rows(catalog: &Catalog, resolve: Resolver) -> Vec<Vec<Datum>> {
         rows.add(relation(oid), (class::SCHEMA, schema, 0), "n");
     }
     rows.types_and_functions(catalog, resolve);
-    rows.policies(catalog);
     rows.triggers(catalog);
     rows.statistics(catalog);
-    rows.objects(catalog);
-    for (class, object, extension) in super::extensions::members(catalog) {
-        rows.add((class, object, 0), (class::EXTENSION, extension, 0), "e");
+    if catalog.listed.contains(OTHER_OBJECTS) {
+        rows.policies(catalog);
+        rows.objects(catalog);
+        for (class, object, extension) in super::extensions::members(catalog) {
+            rows.add((class, object, 0), (class::EXTENSION, extension, 0), "e");
+        }
     }
     rows.0
+}
+
+fn every_table(catalog: &Catalog) -> impl Iterator<Item = &Table> {
+    catalog.every_relation().filter_map(|relation| match relation {
+        Relation::Table(table) => Some(&**table),
+        _ => None,
+    })
+}
+
+/// Returns the table of an index, or else the relation itself. Returns `None` if the OID may also be another object's.
+fn owning_relation(catalog: &Catalog, oid: Oid) -> Option<Oid> {
+    match catalog.relation_by_oid(oid).filter(|_| oid >= Oid::FIRST_USER && !TypeId(oid.0).is_user_defined())? {
+        Relation::Index(table, _) | Relation::PrimaryKey(table) => Some(table.oid),
+        _ => Some(oid),
+    }
+}
+
+/// Returns the objects that may have rows whose `objid` is this OID, if it is a relation's.
+pub(super) fn with_dependent(catalog: &Catalog, oid: Oid) -> Option<Vec<Oid>> {
+    let mut objects = vec![oid, owning_relation(catalog, oid)?];
+    objects.extend(tables_with_default(oid).filter(|table| catalog.table(*table).is_some()));
+    objects.extend(catalog.objects.iter().next().map(|_| OTHER_OBJECTS));
+    Some(objects)
+}
+
+/// Returns the objects that may have rows whose `refobjid` is this OID, if it is a relation's.
+pub(super) fn with_referenced(catalog: &Catalog, oid: Oid) -> Option<Vec<Oid>> {
+    let owner = owning_relation(catalog, oid)?;
+    let mut tables: Vec<&Table> = Vec::new();
+    let mut objects = vec![oid, owner, OTHER_OBJECTS];
+    if let Some(table) = catalog.table(owner) {
+        tables.push(table);
+        tables.extend(catalog.partitions(table).into_iter().map(|own| &**own));
+        objects.extend(crate::inheritance::children(catalog, owner).map(|child| child.oid));
+        // A foreign key to a partitioned table also depends on each partition.
+        let targets = catalog.ancestors(table).chain([table]);
+        objects.extend(targets.flat_map(|target| &target.referenced_by).map(|(referencing, _)| *referencing));
+    }
+    objects.extend(tables.iter().flat_map(|table| table.index_oids().chain([table.oid])));
+    objects.extend(catalog.owned_sequences(owner).iter().map(|(_, sequence)| *sequence));
+    objects.extend(catalog.tables_using(oid));
+    let is_named = |table: &&Table| table.checks.iter().any(|check| relations_in(&check.expression).contains(&oid));
+    objects.extend(every_table(catalog).filter(is_named).map(|table| table.oid));
+    objects.extend(catalog.stored_queries().map(|view| view.oid));
+    objects.extend(catalog.routines().filter(|own| own.required_relations().contains(&oid)).map(|own| own.oid()));
+    Some(objects)
 }
 
 /// pg_rewrite: one rule for each view, also for materialized ones.
@@ -425,7 +479,7 @@ pub(super) fn rules(catalog: &Catalog) -> Vec<Vec<Datum>> {
             .set("ev_action", &*view.query)
             .done()
     };
-    catalog.stored_queries().map(|view| rule(view)).collect()
+    catalog.stored_queries().filter(|view| catalog.listed.contains(view.oid)).map(|view| rule(view)).collect()
 }
 
 /// Returns all views.

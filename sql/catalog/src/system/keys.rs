@@ -3,13 +3,15 @@
 //! Each row of such a relation belongs to one catalog object. A key maps a value to the objects that may have matching
 //! rows, and [`Catalog::only`] restricts the relation to those objects. The caller rechecks its condition.
 
-use cairn_sql_types::info::scalar_types;
+use cairn_sql_types::info::{TypeInfo, scalar_types};
 use cairn_sql_types::{Datum, TypeId};
 
+use super::dependencies::{with_dependent, with_referenced};
+use super::types::function_names;
 use super::visible_rows;
 use crate::functions::Facts;
 use crate::schema::{Oid, SystemRelation, SystemRows};
-use crate::snapshot::Catalog;
+use crate::snapshot::{Catalog, relation_count};
 
 /// The kind of object that a key column identifies, by OID or by name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -22,6 +24,13 @@ pub enum SystemKey {
     Schema,
     /// A type.
     Type,
+    /// A kind of types, such as domains. Drivers list those when they connect or reflect a table.
+    TypeKind,
+    /// A function.
+    Routine,
+    /// In pg_depend, the dependent object and the referenced one.
+    Dependent,
+    Referenced,
 }
 
 impl SystemKey {
@@ -37,6 +46,7 @@ impl SystemKey {
             | ("pg_index", "indexrelid")
             | ("pg_inherits", "inhrelid")
             | ("pg_partitioned_table", "partrelid")
+            | ("pg_rewrite", "ev_class")
             | ("pg_sequence", "seqrelid")
             | ("pg_sequences", "sequencename")
             | ("pg_tables", "tablename")
@@ -46,15 +56,41 @@ impl SystemKey {
             ("pg_index", "indrelid") | ("pg_indexes", "tablename") => Self::TableAndIndexes,
             ("pg_namespace", "oid" | "nspname") => Self::Schema,
             ("pg_type", "oid" | "typname") | ("pg_enum", "enumtypid") => Self::Type,
+            ("pg_type", "typtype") => Self::TypeKind,
+            ("pg_proc", "oid" | "proname") => Self::Routine,
+            ("pg_depend", "objid") => Self::Dependent,
+            ("pg_depend", "refobjid") => Self::Referenced,
             _ => return None,
         })
     }
 
-    /// Returns the objects whose rows can have one of these OIDs or names, in ascending order.
-    pub fn objects(self, catalog: &Catalog, values: &[Datum]) -> Vec<Oid> {
+    /// Estimates the work of finding and generating the rows of one value, in generated rows.
+    pub fn lookup_rows(self, catalog: &Catalog) -> usize {
+        match self {
+            Self::Object | Self::TableAndIndexes | Self::Schema | Self::Type => 16,
+            Self::Routine | Self::Dependent => 64,
+            Self::TypeKind => 64 + 2 * catalog.user_types().size_hint().0,
+            Self::Referenced => 128 + relation_count(catalog) / 16 + 8 * catalog.stored_queries().count(),
+        }
+    }
+
+    /// Returns the objects whose rows can have one of these OIDs or names, in ascending order, or `None` if any can.
+    pub fn objects<'v>(self, catalog: &Catalog, values: impl IntoIterator<Item = &'v Datum>) -> Option<Vec<Oid>> {
         let mut objects = Vec::new();
         for value in values {
             match (self, value) {
+                (Self::Dependent, Datum::Oid(oid)) => objects.extend(with_dependent(catalog, Oid(*oid))?),
+                (Self::Referenced, Datum::Oid(oid)) => objects.extend(with_referenced(catalog, Oid(*oid))?),
+                // Every table has a composite type, and an array type, which is a base type.
+                (Self::TypeKind, Datum::Text(kind)) if matches!(&**kind, "b" | "c") => return None,
+                (Self::TypeKind, Datum::Text(kind)) => {
+                    let built_in =
+                        built_in_types().filter(|ty| TypeInfo::of(*ty).is_some_and(|info| kind.starts_with(info.kind)));
+                    objects.extend(built_in.chain(catalog.user_types().map(|ty| ty.id)).map(object_of_type));
+                }
+                (Self::Routine, Datum::Text(name)) => {
+                    objects.extend(function_names(catalog).filter(|(_, own)| *own == &**name).map(|(oid, _)| oid));
+                }
                 (Self::Type, Datum::Oid(oid)) => objects.push(object_of_type(TypeId(*oid))),
                 (_, Datum::Oid(oid)) => objects.push(Oid(*oid)),
                 (Self::Schema, Datum::Text(name)) => objects.extend(catalog.schema(name).map(|schema| schema.oid)),
@@ -75,7 +111,7 @@ impl SystemKey {
         }
         objects.sort_unstable();
         objects.dedup();
-        objects
+        Some(objects)
     }
 }
 
@@ -84,18 +120,16 @@ pub(super) fn object_of_type(ty: TypeId) -> Oid {
     Oid(ty.object().unwrap_or(ty.0))
 }
 
+pub(super) fn built_in_types() -> impl Iterator<Item = TypeId> {
+    scalar_types().flat_map(|info| [Some(info.id), info.id.array()]).flatten()
+}
+
 fn built_in_type(name: &str) -> Option<TypeId> {
-    let mut types = scalar_types().flat_map(|info| [Some(info.id), info.id.array()]).flatten();
-    types.find(|ty| ty.internal_name().as_deref() == Some(name))
+    built_in_types().find(|ty| ty.internal_name().as_deref() == Some(name))
 }
 
 fn types_named<'a>(catalog: &'a Catalog, name: &'a str) -> impl Iterator<Item = Oid> + 'a {
     catalog.schemas().filter_map(move |schema| catalog.type_by_name(schema.oid, name)).map(object_of_type)
-}
-
-/// Returns whether a relation has few rows in any database.
-pub fn is_small(relation: &SystemRelation) -> bool {
-    matches!(relation.name, "pg_am" | "pg_extension" | "pg_language" | "pg_range" | "pg_tablespace")
 }
 
 /// Returns the visible rows of the objects that a catalog lists, or `None` if only the session has the relation's rows.

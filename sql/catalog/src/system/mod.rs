@@ -1,4 +1,5 @@
-//! pg_catalog and information_schema. Their rows are computed from the catalog when they are read.
+//! pg_catalog and information_schema. Their rows are generated from the catalog when they are first read. A lookup
+//! generates only those of its objects (`keys`), and whole relations are kept for each catalog version (`row_cache`).
 //!
 //! OIDs are stable: user objects store theirs in the catalog, and built-in objects have PostgreSQL's. Relations for
 //! features that Cairn does not have, such as user-defined rules, exist and are empty, because clients
@@ -20,6 +21,8 @@ mod empty;
 mod extended_statistics;
 mod extensions;
 pub(crate) mod fixed;
+#[doc(hidden)]
+pub mod generation;
 #[doc(hidden)]
 pub mod health;
 #[doc(hidden)]
@@ -46,6 +49,10 @@ pub mod replication_slots;
 mod roles;
 mod routines;
 mod row;
+#[doc(hidden)]
+pub mod row_cache;
+#[doc(hidden)]
+pub mod row_set;
 pub mod session;
 mod statistics;
 pub(crate) mod storage;

@@ -133,7 +133,7 @@ pub(super) fn column_grants(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>>
 
 fn of_routines(catalog: &Catalog, facts: &Facts, definition: &c::Definition, with_public: bool) -> Vec<Vec<Datum>> {
     let mut rows = Vec::new();
-    for Routine { schema, name, specific, .. } in all_routines() {
+    for Routine { schema, name, specific, .. } in all_routines(catalog) {
         for (grantee, grantable) in [("PUBLIC", "NO"), (&*facts.owner, "YES")] {
             let row = Row::of(definition)
                 .set("grantor", &*facts.owner)
@@ -149,7 +149,7 @@ fn of_routines(catalog: &Catalog, facts: &Facts, definition: &c::Definition, wit
             rows.push(row.done());
         }
     }
-    for own in catalog.routines() {
+    for own in super::routines::listed_routines(catalog) {
         let entry = catalog.acl(class::FUNCTION, own.oid());
         let schema = catalog.schema_by_oid(Oid(own.schema)).map(|schema| schema.name.clone()).unwrap_or_default();
         for held in shown(facts, entry.owner, entry.all_grants(Kind::Function), Privileges::EXECUTE, with_public) {

@@ -31,14 +31,20 @@ fn routine(oid: u32, name: &'static str, args: &'static [TypeId], result: TypeId
     Routine { schema, name, specific, args, result, strict: false, immutable: true, aggregate: true }
 }
 
-/// Returns all built-in functions and aggregates.
-pub(super) fn all_routines() -> impl Iterator<Item = Routine> {
-    let scalar = functions::all().map(|function| {
+/// Returns the user-defined routines that the catalog lists.
+pub(super) fn listed_routines(catalog: &Catalog) -> impl Iterator<Item = &std::sync::Arc<Own>> {
+    catalog.routines().filter(|own| catalog.listed.contains(own.oid()))
+}
+
+/// Returns the built-in functions and aggregates that the catalog lists.
+pub(super) fn all_routines(catalog: &Catalog) -> impl Iterator<Item = Routine> {
+    let scalar = functions::all().filter(|own| catalog.listed.contains(Oid(own.oid))).map(|function| {
         let immutable = function.volatility == cairn_sql_types::kernel::Volatility::Immutable;
         let routine = routine(function.oid, function.name, function.args, function.result);
         Routine { strict: function.strict, immutable, aggregate: false, ..routine }
     });
-    scalar.chain(aggregates::all().map(|own| routine(own.oid, own.name, own.args, own.result)))
+    let aggregates = aggregates::all().filter(|own| catalog.listed.contains(Oid(own.oid)));
+    scalar.chain(aggregates.map(|own| routine(own.oid, own.name, own.args, own.result)))
 }
 
 fn data_type(ty: TypeId) -> String {
@@ -79,7 +85,7 @@ pub(super) fn routines(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
             .set("is_udt_dependent", "NO")
             .done()
     };
-    let of_users = catalog.routines().filter(|own| may_call(catalog, facts, own)).map(|own| {
+    let of_users = listed_routines(catalog).filter(|own| may_call(catalog, facts, own)).map(|own| {
         let result = TypeId(own.result);
         let owner = catalog.owner(class::FUNCTION, own.oid());
         let body = facts.identity.has(owner).then(|| Datum::text(catalog.shown_body(own, &facts.search_path)));
@@ -112,13 +118,13 @@ pub(super) fn routines(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
             .set("is_udt_dependent", "NO")
             .done()
     });
-    all_routines().map(row).chain(of_users).collect()
+    all_routines(catalog).map(row).chain(of_users).collect()
 }
 
 /// information_schema.parameters
 pub(super) fn parameters(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
     let mut rows = Vec::new();
-    for own in all_routines() {
+    for own in all_routines(catalog) {
         for (at, ty) in own.args.iter().enumerate() {
             let row = Row::of(&c::INFO_PARAMETERS)
                 .set("specific_catalog", &*facts.database)
@@ -136,7 +142,7 @@ pub(super) fn parameters(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
             rows.push(row.done());
         }
     }
-    for own in catalog.routines().filter(|own| may_call(catalog, facts, own)) {
+    for own in listed_routines(catalog).filter(|own| may_call(catalog, facts, own)) {
         for (at, parameter) in own.parameters.iter().enumerate() {
             let (udt_schema, udt_name) = type_identity(catalog, TypeId(parameter.ty));
             let text = |text: &str| if text.is_empty() { Datum::Null } else { Datum::text(text) };

@@ -7,13 +7,14 @@
 //!
 //! psql's `\d+` also prints the access method. Its query gets the same clauses if the table is distributed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cairn_sql_types::Datum;
 use cairn_sql_types::functions::quote_ident;
 
 use super::columns::PG_AM;
 use super::row::Row;
+use super::row_cache::VersionCache;
 use crate::functions::Facts;
 use crate::index::Method;
 use crate::schema::{Distribution, Oid, Relation, Table};
@@ -35,7 +36,7 @@ const DESCRIBE: &str = "SELECT c.relchecks, c.relkind, c.relhasindex,";
 
 /// The client that reads the names of access methods.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Audience {
+pub(super) enum Audience {
     /// `pg_dump`.
     Dump,
     /// psql's `\d+`.
@@ -44,26 +45,31 @@ enum Audience {
     Other,
 }
 
+impl Audience {
+    pub(super) fn of(facts: &Facts) -> Self {
+        match &facts.query {
+            _ if facts.is_dump() => Self::Dump,
+            Some(query) if query.starts_with(DESCRIBE) => Self::Describe,
+            _ => Self::Other,
+        }
+    }
+}
+
 impl Methods {
     /// Collects the table access methods as this session must see them.
     pub(super) fn new(catalog: &Catalog, facts: &Facts) -> Self {
-        let audience = match &facts.query {
-            _ if facts.is_dump() => Audience::Dump,
-            Some(query) if query.starts_with(DESCRIBE) => Audience::Describe,
-            _ => Audience::Other,
-        };
+        let audience = Audience::of(facts);
         let own = if audience == Audience::Dump { ["heap", "vinyl"] } else { ["memtx", "vinyl"] };
         let other = |relation: &Relation| match relation {
             Relation::Table(table) => Some(name(table, audience)).filter(|name| !own.contains(&name.as_str())),
             _ => None,
         };
         // The OID of any other name depends on all relations, even if a query lists only some.
-        let mut names: Vec<String> = match catalog.relations().any(|relation| other(relation).is_some()) {
-            true => catalog.every_relation().filter_map(other).collect(),
+        let all_names = || Vec::from_iter(catalog.every_relation().filter_map(other).collect::<BTreeSet<String>>());
+        let names = match catalog.listed.objects().is_none() || catalog.relations().any(|own| other(own).is_some()) {
+            true => VersionCache::of(catalog).method_names[audience as usize].get_or_init(all_names).clone(),
             false => Vec::new(),
         };
-        names.sort_unstable();
-        names.dedup();
         let mut by_name: BTreeMap<String, Oid> = BTreeMap::new();
         for name in own.into_iter().map(str::to_owned).chain(names) {
             let next = Oid(FIRST + by_name.len() as u32);

@@ -69,7 +69,7 @@ pub(super) fn type_row(ty: TypeId) -> Row {
 
 /// pg_proc
 pub(super) fn functions(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
-    let there = |oid: u32| catalog.has_extension(extension::of_number(oid));
+    let there = |oid: u32| catalog.listed.contains(Oid(oid)) && catalog.has_extension(extension::of_number(oid));
     let procedure = |oid: u32, name: &str, args: &[TypeId], result, kind| {
         let row = procedure(oid, name, args, result, kind);
         match extension::of_number(oid).and_then(|name| catalog.extension(name)) {
@@ -96,8 +96,8 @@ pub(super) fn functions(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
         let row = procedure(aggregate.oid, aggregate.name, aggregate.args, aggregate.result, "a");
         row.set("provolatile", "i").done()
     });
-    let uncallable = io_functions::all().filter(|function| kernel_functions::by_oid(function.oid).is_none());
-    let io = uncallable.filter(|function| there(function.oid)).map(|function| {
+    let io = io_functions::all().filter(|function| there(function.oid));
+    let uncallable = io.filter(|function| kernel_functions::by_oid(function.oid).is_none()).map(|function| {
         let args: Vec<TypeId> = function.args.iter().map(|oid| TypeId(*oid)).collect();
         let row = procedure(function.oid, function.name, &args, TypeId(function.result), "f");
         row.set("proisstrict", true)
@@ -105,7 +105,17 @@ pub(super) fn functions(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
             .done()
     });
     let routines = catalog.routines().chain(crate::sql_defined::routines());
-    scalar.chain(aggregate).chain(io).chain(routines.map(|own| routine_row(catalog, facts, own))).collect()
+    let routines = routines.filter(|own| catalog.listed.contains(own.oid()));
+    scalar.chain(aggregate).chain(uncallable).chain(routines.map(|own| routine_row(catalog, facts, own))).collect()
+}
+
+/// Returns the OID and name of every function that pg_proc may show.
+pub(super) fn function_names(catalog: &Catalog) -> impl Iterator<Item = (Oid, &str)> {
+    let scalar = kernel_functions::all().map(|own| (Oid(own.oid), own.name));
+    let aggregate = kernel_aggregates::all().map(|own| (Oid(own.oid), own.name));
+    let built_in = scalar.chain(aggregate).chain(io_functions::all().map(|own| (Oid(own.oid), own.name)));
+    let routines = catalog.routines().chain(crate::sql_defined::routines());
+    built_in.map(|(oid, name)| (oid, name as &str)).chain(routines.map(|own| (own.oid(), own.name.as_str())))
 }
 
 /// Builds the row of a user-defined function.

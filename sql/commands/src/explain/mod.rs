@@ -24,7 +24,7 @@ use cairn_sql_exec::execute::statements::{Completed, ResultOptions};
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::plan::prepared::Prepared;
-use cairn_sql_exec::plan::variants;
+use cairn_sql_exec::plan::{prepare, variants};
 use cairn_sql_exec::transaction::locks;
 use cairn_sql_exec::transaction::partition_locks::lock_before_distributed_snapshot;
 use cairn_sql_parser::grammar::{ExplainOptions, parse_explain_options};
@@ -81,7 +81,7 @@ fn run_explain_future<'a>(
         let is_remote = backend.accesses_remote_tables(&inner) && !matches!(**statement, Statement::Ddl(_));
         let plan = match is_remote {
             true => Plan::Distributed(backend.remote.explain_distributed(backend, &inner, params, deadline).await?),
-            false => local_plan(backend, &inner, params, deadline).await?,
+            false => local_plan(backend, &inner, params, *analyze, deadline).await?,
         };
         let planning = began.elapsed().as_secs_f64() * 1e3;
         let writes = inner.tables().iter().any(|used| used.write) && !matches!(**statement, Statement::Ddl(_));
@@ -183,19 +183,30 @@ fn add_estimates(root: &mut PlanNode, backend: &Backend, prepared: &Prepared, pa
     root.width = estimate::width(prepared.columns().unwrap_or(&[]).iter().map(|column| column.ty));
 }
 
+/// Returns the plan that is expected to finish the statement. If it `runs`, returns the one with which it starts.
 async fn local_plan(
     backend: &mut Backend,
     prepared: &Prepared,
     params: &[Datum],
+    runs: bool,
     deadline: Option<Instant>,
 ) -> Result<Plan, Failure> {
     match prepared.statement() {
         Some(Statement::Query(_)) => match select::choose_executor_for(backend, prepared, Some(params))? {
-            Route::Short(plan) => Ok(Plan::Short(plan)),
-            Route::Analytics => analytics_plan(backend, prepared, deadline).await,
+            Route::Short(plan)
+                if runs || select::needs_core(prepared, &plan) || !select::expects_escalation(backend, &plan) =>
+            {
+                Ok(Plan::Short(plan))
+            }
+            _ => analytics_plan(backend, prepared, deadline).await,
         },
         Some(Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::Merge(_)) => {
-            Ok(Plan::Short(modify::choose_write_plan_for(backend, prepared, Some(params))?.0))
+            Ok(Plan::Short(match modify::choose_write_plan_for(backend, prepared, Some(params))? {
+                (plan, true) if !runs && select::expects_escalation(backend, &plan) => {
+                    prepare::write_plan(backend, prepared, true)?
+                }
+                (plan, _) => plan,
+            }))
         }
         _ => Err(SqlError::unsupported("EXPLAIN of this statement").into()),
     }

@@ -140,6 +140,7 @@ impl<'a> Started<'a> {
 struct Progress {
     last_yield: Instant,
     fetches: u32,
+    offloaded_calls: u32,
     conflicts: u32,
     /// Whether the write has made a remote request, which a restart cannot undo.
     has_remote_effects: bool,
@@ -303,6 +304,7 @@ impl Run<'_> {
         let progress = progress.get_or_insert_with(|| Progress {
             last_yield: backend.core.instant(),
             fetches: 0,
+            offloaded_calls: 0,
             conflicts: 0,
             has_remote_effects: false,
             before_nested: None,
@@ -369,8 +371,13 @@ impl Run<'_> {
         let may_leave = self.can_escalate && self.plan.is_read_only();
         let (can_resume, version) = (backend.statement.scratch.can_resume(), backend.catalog_version());
         let request = backend.statement.scratch.execution.as_mut().and_then(|execution| execution.take_request());
+        let is_call = matches!(stop, Stop::Aside) && request.is_none();
+        progress.offloaded_calls += u32::from(may_leave && is_call);
+        let may_offload = can_resume
+            && progress.offloaded_calls <= routing::OFFLOADED_CALLS_MAX
+            && !backend.offloaded.calls.has_pending();
         match stop {
-            Stop::Aside if may_leave && request.is_none() => return Ok(Next::Escalate),
+            Stop::Aside if may_leave && is_call && !may_offload => return Ok(Next::Escalate),
             Stop::Fetch(_) if may_leave && progress.fetches > routing::fetches_max(self.plan) => {
                 return Ok(Next::Escalate);
             }

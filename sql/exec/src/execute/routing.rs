@@ -2,7 +2,8 @@
 //!
 //! A statement with row locks or side effects always runs on the core. Any other one runs there if its estimated time is
 //! below that of the analytics executor, which starts slowly and then reads tables fast. Estimates can be wrong, so the
-//! statement gets a budget of work, and moves to the analytics executor if it exceeds that.
+//! statement gets a budget of work, and moves to the analytics executor if it exceeds that. An index scan that the
+//! analytics executor could only replace by a loop over all rows raises the budget each time that it runs.
 
 use std::rc::Rc;
 
@@ -37,6 +38,10 @@ const BUDGET_MIN: u64 = 20_000;
 
 /// The budget of a statement that is expected to be too large, but may be small for its parameter values.
 const TRIAL_BUDGET: u64 = 4_000;
+
+/// The calls on large values that a query may send to the pool one by one before it moves there as a whole. A few, such
+/// as the `unnest` of a long list of keys, say nothing about the rest of its plan.
+pub(crate) const OFFLOADED_CALLS_MAX: u32 = 4;
 
 /// The executor chosen for a query.
 pub enum Route {
@@ -85,6 +90,13 @@ pub fn choose_executor_for(
     }
 }
 
+/// Returns whether a statement that starts with this plan is expected to exceed its budget, so that the analytics
+/// executor will run it or find its rows.
+#[doc(hidden)]
+pub fn expects_escalation(backend: &Backend, plan: &ShortPlan) -> bool {
+    HAS_THREADS && backend.settings.decoded().executor != Executor::Short && !is_faster_on_core(plan)
+}
+
 /// Returns the short plan of a query that the analytics executor has failed to plan, or else that error.
 #[doc(hidden)]
 pub fn fallback_plan(backend: &Backend, prepared: &Prepared, error: SqlError) -> Result<Rc<ShortPlan>, SqlError> {
@@ -106,17 +118,18 @@ pub(crate) fn tries_core(prepared: &Prepared, plan: &ShortPlan) -> bool {
         let table = plan.statistics().iter().find(|(table, _)| table.space == space);
         table.map_or(0, |(_, statistics)| statistics.row_count())
     };
-    plan.is_single_row()
-        || !prepared.escalation_backoff.consume()
-            && (plan.estimated_micros() <= analytics_micros(plan) || plan.is_small(rows))
+    plan.is_single_row() || !prepared.escalation_backoff.consume() && (is_faster_on_core(plan) || plan.is_small(rows))
 }
 
 /// Returns the units of work after which a plan moves to the analytics executor.
 pub(crate) fn budget(plan: &ShortPlan) -> u64 {
-    match analytics_micros(plan) {
-        analytics if plan.estimated_micros() <= analytics => BUDGET_MIN.max((analytics / UNIT) as u64),
-        _ => TRIAL_BUDGET,
-    }
+    if is_faster_on_core(plan) { BUDGET_MIN.max((analytics_micros(plan) / UNIT) as u64) } else { TRIAL_BUDGET }
+}
+
+fn is_faster_on_core(plan: &ShortPlan) -> bool {
+    // The estimates for system relations are too rough to give a query up before it has used a full budget.
+    let reads_only_catalogs = plan.statistics().is_empty() && plan.analytics_surcharge() > 0.0;
+    reads_only_catalogs || plan.estimated_micros() <= analytics_micros(plan)
 }
 
 /// Returns the number of fetches after which a query moves to the analytics executor, which reads ahead.

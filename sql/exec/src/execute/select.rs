@@ -23,9 +23,9 @@ use crate::core::activity;
 use crate::execute::driver::{Run, Started};
 use crate::execute::modify::InputRows;
 use crate::execute::on_demand::{self, Demand};
-#[doc(hidden)]
-pub use crate::execute::routing::choose_executor_for;
 pub use crate::execute::routing::{Route, choose_executor, fallback_plan, needs_core};
+#[doc(hidden)]
+pub use crate::execute::routing::{choose_executor_for, expects_escalation};
 use crate::execute::sinks::CollectSink;
 use crate::execute::stages::statement_fragment;
 use crate::execute::statements::{Completed, ResultOptions};

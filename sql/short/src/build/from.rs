@@ -211,11 +211,12 @@ impl Builder<'_> {
                 self.relations.insert(*rel, stream.output());
                 stream
             }
-            Source::System(lookup) => self.system_scan(item_of(from, lookup.rel)?, lookup)?,
+            Source::System(lookup) => self.system_scan(lookup)?,
             Source::Nested(path) => self.join(from, path, may_stop)?,
             Source::Full(sides, keys, conditions) => self.full_join(from, sides, keys, conditions)?,
         };
         self.profile.analytics_surcharge += input.analytics_surcharge;
+        let stream = self.with_range_credit(stream, input, may_stop);
         let stream = self.filter(stream, "Filter", exprs(&input.filter))?;
         Ok(self.estimated(stream, input.cost))
     }

@@ -10,6 +10,7 @@ mod grouping;
 mod inverted;
 mod partitions;
 mod query;
+mod range_join;
 mod scan_filter;
 mod select;
 mod system;
@@ -30,6 +31,7 @@ use crate::exec::cte::CtePlan;
 use crate::exec::evaluator::Subplan;
 use crate::exec::instrument::Instrument;
 use crate::exec::register::RegisterId;
+use crate::exec::system::SystemScanPlan;
 use crate::exec::{Node, OperatorPlan};
 use crate::explain::{Explain, Names, NodeKind};
 use crate::plan::cost::Cost;
@@ -72,6 +74,8 @@ pub(crate) struct Profile {
     pub(crate) walked: Vec<SpaceId>,
     pub(crate) micros: f64,
     pub(crate) analytics_surcharge: f64,
+    /// Whether it joins by an index where the analytics executor would take longer to test all pairs of rows.
+    pub(crate) has_range_join: bool,
 }
 
 /// An operator under construction.
@@ -103,6 +107,7 @@ struct Builder<'p> {
     ctes: Vec<CtePlan>,
     cte_slots: FxHashMap<CteId, (usize, Arc<str>)>,
     tables: Vec<table::ScannedTable>,
+    system_scans: Vec<Arc<SystemScanPlan>>,
     /// The remote table of each relation that consists of fetched rows.
     fetched: FxHashMap<RelId, Oid>,
     /// The number of built parts that have side effects or need the session. Rows are not read ahead through them.
@@ -204,6 +209,7 @@ impl<'p> Builder<'p> {
             ctes: Vec::new(),
             cte_slots: FxHashMap::default(),
             tables: Vec::new(),
+            system_scans: Vec::new(),
             fetched: FxHashMap::default(),
             effects: 0,
             cte_scans: 0,

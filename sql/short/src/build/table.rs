@@ -169,6 +169,10 @@ impl Builder<'_> {
     pub(super) fn set_row_usage(&mut self) -> Vec<RegisterId> {
         let mut columns = vec![Vec::new(); self.registers.len()];
         self.reads.get_mut().iter().for_each(|(register, column)| columns[*register].push(*column));
+        for scan in &self.system_scans {
+            let read = (0..scan.relation.columns.len()).filter(|column| columns[scan.output].contains(column));
+            scan.read.get_or_init(|| read.collect());
+        }
         let mut index_only = Vec::new();
         for ScannedTable { target, index, lock } in &self.tables {
             let (shape, read) = (&*target.shape, &columns[target.output]);

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use cairn_base::SpaceId;
 use cairn_sql_catalog::Catalog;
+use cairn_sql_catalog::system::row_cache::read_only_copy;
 use cairn_sql_eval::SubqueryResults;
 use cairn_sql_types::row::RowLayout;
 use cairn_sql_types::{Datum, SqlError, SqlState};
@@ -145,7 +146,7 @@ pub(super) fn run(
     let has_more_rows = result.is_ok() && execution.phase == Phase::Rows;
     if has_more_rows || result.as_ref().is_err_and(Stop::is_suspension) && exec.limits.rows_per_turn.is_some() {
         exec.shard.keep_progress(exec.txn);
-        execution.state.catalog.get_or_insert_with(|| Box::new(exec.catalog.clone()));
+        execution.state.catalog.get_or_insert_with(|| Box::new(read_only_copy(exec.catalog)));
         exec.scratch.execution = Some(execution);
     }
     result

@@ -12,6 +12,9 @@ use super::register::{RegisterId, bytes_of};
 use super::{Context, Memory, Node, Operator};
 use crate::api::Stop;
 
+/// The most elements that `unnest` expands on the core if the analytics executor could run the query.
+const UNNESTED_ELEMENTS_MAX: usize = 16_384;
+
 /// The plan of a [`FunctionScan`].
 pub(crate) struct FunctionPlan {
     /// The arguments of all calls.
@@ -57,14 +60,15 @@ impl FunctionScan {
     fn call(&mut self, cx: &mut Context<'_, '_>) -> Result<Vec<Set>, Stop> {
         let args = std::mem::take(self.args.values(cx)?);
         // A call on a large value would block the core.
-        if cx.exec.limits.parts_escalate && args.iter().any(Datum::is_large) {
+        let may_escalate = cx.exec.limits.parts_escalate && !self.plan.unnests_short_arrays(&args);
+        if may_escalate && args.iter().any(Datum::is_large) {
             return Err(Stop::Slow);
         }
         let mut sets = Vec::with_capacity(self.plan.calls.len());
         for call in &self.plan.calls {
             let context = cx.exec.eval;
             let start = || call.start(&args[call.args.clone()], context);
-            let set = match cx.exec.limits.parts_escalate {
+            let set = match may_escalate {
                 true => guard::attempt(start)
                     .map_err(|error| if large::is_offloaded(&error) { Stop::Slow } else { Stop::Error(error) })?,
                 false => guard::run_repeatable(context.host, start).map_err(Stop::Error)?,
@@ -75,6 +79,16 @@ impl FunctionScan {
             sets.push(set);
         }
         Ok(sets)
+    }
+}
+
+impl FunctionPlan {
+    /// Returns whether it only expands arrays, in about one time slice. Such an array is often a list of keys, whose
+    /// lookups the analytics executor would replace by scans.
+    fn unnests_short_arrays(&self, args: &[Datum]) -> bool {
+        let elements = |arg: &Datum| if let Datum::Array(array) = arg { Some(array.elements.len()) } else { None };
+        self.calls.iter().all(|call| call.function.is_some_and(|function| function.name == "unnest"))
+            && args.iter().map(elements).sum::<Option<usize>>().is_some_and(|all| all <= UNNESTED_ELEMENTS_MAX)
     }
 }
 

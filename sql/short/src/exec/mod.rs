@@ -10,6 +10,7 @@
 pub(crate) mod adaptive;
 pub(crate) mod aggregate;
 pub(crate) mod basic;
+pub(crate) mod credit;
 pub(crate) mod cte;
 pub(crate) mod evaluator;
 mod execution;

@@ -107,13 +107,20 @@ impl Register {
     /// Stores the values of the only columns that the plan reads of a table with `width` columns.
     #[inline]
     pub(crate) fn set_read_columns(&mut self, width: usize, columns: &[usize], values: &[Datum]) {
+        let row = self.columns_mut(width);
+        for (column, value) in columns.iter().zip(values) {
+            row[*column] = value.clone();
+        }
+    }
+
+    /// Makes the register hold `width` values, of which the caller must set those that the plan reads.
+    #[inline]
+    pub(crate) fn columns_mut(&mut self, width: usize) -> &mut [Datum] {
         self.change(Content::Values);
         if self.values.len() < width {
             self.values.resize(width, Datum::Null);
         }
-        for (column, value) in columns.iter().zip(values) {
-            self.values[*column] = value.clone();
-        }
+        &mut self.values
     }
 
     /// Stores a copy of a table row.

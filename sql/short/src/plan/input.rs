@@ -15,6 +15,7 @@ use super::cost::{BUFFER, Cost, SEARCH_TEST, UNKNOWN_ROWS};
 use super::from::{Item, provided_by};
 use super::join_order::{Goal, JoinPath};
 use super::query::{Demand, QueryPath};
+use super::system::SystemLookup;
 use super::{NotShort, Planned, Planner};
 use crate::shape::TableShape;
 
@@ -44,7 +45,7 @@ pub(crate) enum Source {
     /// A subquery or an inlined CTE.
     Query(RelId, QueryPath),
     /// A system relation.
-    System(super::system::SystemLookup),
+    System(SystemLookup),
     /// An item for which there is nothing to decide.
     Plain(RelId),
     /// The nullable side of a left join, if it is a join itself.
@@ -162,9 +163,11 @@ impl Planner<'_> {
                 plain(rel, calls.iter().try_fold(rows, |cost, call| Ok(cost.after(self.expression_cost(call)?, true)))?)
             }
             FromItem::System { rel, relation }
-                if let Some((lookup, cost)) = super::system::lookup(*rel, relation, conjuncts, goal.columns) =>
+                if let Some(lookup) = SystemLookup::plan(self.catalog, (*rel, relation), conjuncts, goal.columns) =>
             {
-                Ok(vec![Input::new(Source::System(lookup), conjuncts, cost, 0)])
+                let (cost, analytics_surcharge) = (lookup.cost, lookup.analytics_surcharge);
+                let (source, filter) = (Source::System(lookup), in_test_order(conjuncts));
+                Ok(vec![Rc::new(Input { source, filter, enforced: Vec::new(), cost, analytics_surcharge, sorted: 0 })])
             }
             FromItem::System { rel, relation } if is_listed(relation) || self.options.force => {
                 plain(rel, Cost::of_rows(SYSTEM_ROWS))

@@ -15,6 +15,7 @@ pub(crate) mod join_order;
 pub(crate) mod partitions;
 mod pull_up;
 pub(crate) mod query;
+mod range_join;
 pub(crate) mod references;
 pub(crate) mod select;
 mod selectivity;
@@ -212,10 +213,12 @@ impl ShortPlan {
         self.profile.micros
     }
 
-    /// Returns the microseconds that the analytics executor needs beyond its scans, because it lacks inverted indexes.
+    /// Returns the microseconds that the analytics executor needs beyond its scans, because it lacks inverted indexes,
+    /// joins by key ranges and the cached rows of system relations.
     #[doc(hidden)]
     pub fn analytics_surcharge(&self) -> f64 {
-        self.profile.analytics_surcharge
+        // A range join grows faster there than the plan does here, so the plan's own time is a lower bound.
+        self.profile.analytics_surcharge + if self.profile.has_range_join { self.profile.micros } else { 0.0 }
     }
 
     /// Returns the tables that it scans, each with the statistics that it is based on.

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use cairn_base::seam::HAS_THREADS;
 use cairn_sql_binder::tree::{Body, Expr, FromItem, Query, RelId, SetKind, SortKey, Subquery};
+use cairn_sql_catalog::system::generation::is_cached;
 use cairn_sql_types::{Datum, TypeId};
 
 use super::assumptions::Subject;
@@ -273,7 +274,7 @@ fn is_external(query: &Query) -> bool {
     });
     let (mut has_external, mut is_closed) = (false, true);
     for_each_item(query, &mut |item| match item {
-        FromItem::System { relation, .. } => has_external |= !is_listed(relation),
+        FromItem::System { relation, .. } => has_external |= !is_listed(relation) && !is_cached(relation),
         FromItem::Sequence { .. } | FromItem::File { .. } => has_external = true,
         FromItem::Cte { cte, .. } => is_closed &= declared.contains(cte),
         _ => {}
