@@ -21,6 +21,7 @@ help::
 	@echo "  partitions [ROUNDS=10]        check transfers while packets between network namespaces are dropped"
 	@echo "  compare [QUERIES=200000]      compare random queries with an installed PostgreSQL 15; SPREAD_QUERIES=20000 run sharded"
 	@echo "  corpus                        run the whole SQL corpus in every mode, and more random queries"
+	@echo "  corpus-linguistic             compare the SQL corpus with PostgreSQL in a database with an ICU collation"
 	@echo "  postgres-suite SOURCE=DIR     compare with PostgreSQL 15 on the regression files of its source tree"
 	@echo "  slow-queries [OPTIONS=...]    rank generated queries by their CPU time over that of the PostgreSQL in PG_BIN"
 	@echo "  clients                       test ORMs, migration tools, dbt and PgBouncer against the server"
@@ -129,6 +130,10 @@ corpus: server
 	CAIRN_CORPUS_PARTS=1 CAIRN_ROUNDS=12 CAIRN_QUERIES=1500 CAIRN_SPREAD_QUERIES=500 CAIRN_REWRITES=150 \
 		$(E2E) sql::answers_are_ random_queries:: columnar:: column_cache::
 	CAIRN_CORPUS_PARTS=1 $(E2E) sql::answers_are_the_same_while_a_shard --ignored --nocapture
+
+# PostgreSQL answers in the same run, because most recorded answers depend on byte order.
+corpus-linguistic: server
+	scripts/with-postgres env $(E2E) --ignored default_collation::the_corpus --nocapture
 
 QUERIES ?= 200000
 SPREAD_QUERIES ?= 20000

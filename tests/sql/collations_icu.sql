@@ -28,7 +28,6 @@ select id from word order by (de, id);
 select id from word order by array[sv, 'x'], id;
 select id from word where de is not null order by de limit 3 for update;
 select id from word order by word;
--- refused
 select id from (select id, word from word) w order by word;
 with recursive r (x) as (select plain from word union all select (x || 'b') collate "de-x-icu" from r where x = 'a') table r;
 -- Comparisons.
@@ -150,5 +149,4 @@ insert into country values ('ägypten');
 create collation insensitive (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
 -- refused
 create collation digits_last (provider = icu, locale = 'en-u-kr-latn-digit');
--- refused
 create table ranged (name text collate "de-x-icu") partition by range (name);

@@ -294,13 +294,27 @@ fn rows(answer: &Answer, any_order: bool) -> String {
     lines.join("\n") + "\n"
 }
 
+/// The options of CREATE DATABASE under which the files of `sql/linguistic` run.
+pub const LINGUISTIC: &str = "template template0 locale_provider icu icu_locale 'en' locale 'C'";
+
 /// Writes the answers of the PostgreSQL server on this port to the `.out` files.
 pub fn record(port: u16) {
+    let (linguistic, plain): (Vec<_>, Vec<_>) =
+        files().into_iter().partition(|file| file.starts_with("sql/linguistic"));
+    record_in(port, "postgres", &plain);
+    if !linguistic.is_empty() {
+        Client::connect(port).expect("PostgreSQL runs").ok(&format!("create database linguistic {LINGUISTIC}"));
+        record_in(port, "linguistic", &linguistic);
+    }
+}
+
+/// Like [`record`], for these files and in this database.
+pub fn record_in(port: u16, database: &str, files: &[PathBuf]) {
     let version = Client::connect_to(port, "postgres").expect("PostgreSQL runs").ok("show server_version").text();
     let is_for_version =
-        |file: &PathBuf| version.starts_with(if file.to_string_lossy().contains("pg18_") { "18" } else { "15" });
-    for file in files().into_iter().filter(is_for_version) {
-        let mut client = Client::connect(port).expect("PostgreSQL listens");
+        |file: &&PathBuf| version.starts_with(if file.to_string_lossy().contains("pg18_") { "18" } else { "15" });
+    for file in files.iter().filter(is_for_version) {
+        let mut client = Client::connect_to(port, database).expect("PostgreSQL listens");
         let has_pgvector =
             client.ok("select count(*) from pg_available_extensions where name = 'vector'").text() == "1";
         if file.ends_with("pgvector.sql") && !has_pgvector {
@@ -309,7 +323,7 @@ pub fn record(port: u16) {
         }
         prepare(&mut client);
         let answers: String =
-            statements(&file).iter().map(|statement| answer(&mut client, statement, false) + "\n").collect();
+            statements(file).iter().map(|statement| answer(&mut client, statement, false) + "\n").collect();
         std::fs::write(file.with_extension("out"), answers).expect("the answers can be written");
     }
 }

@@ -221,7 +221,9 @@ impl Dump<'_> {
         }
         let connection = initial.as_mut().unwrap_or(connection);
         let mut closing = String::new();
-        let query = "SELECT datname, datctype, datallowconn, oid < 16384 FROM pg_database ORDER BY 1";
+        // Each database's own dump defines its default collation.
+        let query = "SELECT datname, CASE datctype WHEN 'C' THEN 'C' ELSE 'C.UTF-8' END, datallowconn, oid < 16384
+            FROM pg_database ORDER BY 1";
         for database in select(connection, query)?.iter().filter(|row| !has_initial || row.text(3) == Some("f")) {
             let [name, ctype, is_open] = [0, 1, 2].map(|at| database.text(at).unwrap_or_default());
             let quoted = quote_identifier(name);

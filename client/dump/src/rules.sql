@@ -75,6 +75,13 @@ FROM pg_extension e JOIN pg_namespace n ON n.oid = e.extnamespace
     LEFT JOIN pg_available_extensions a ON a.name = e.extname
 WHERE e.extname <> 'plpgsql';
 
+-- rule: extensions the default collation
+SELECT concat('CREATE COLLATION IF NOT EXISTS pg_catalog."default" ',
+        CASE datlocprovider WHEN 'i' THEN format('(provider = icu, locale = %L)', daticulocale)
+            ELSE format('(lc_collate = %L, lc_ctype = %L)', datcollate, datctype) END) AS statement
+FROM pg_database
+WHERE datname = current_database() AND (datlocprovider = 'i' OR datcollate <> 'C' OR datctype NOT IN ('C', 'C.UTF-8'));
+
 -- rule: extensions collations
 -- covers: Collation
 SELECT concat('CREATE COLLATION ', QUALIFIED(c.collname),

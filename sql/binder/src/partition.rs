@@ -162,6 +162,10 @@ impl Matcher<'_> {
     }
 
     fn compare(&mut self, key: &Expr, comparison: Comparison, value: &Expr) -> Option<Restriction> {
+        if let (Some((key, locale)), Some((value, _))) = (key.as_sort_key(), value.as_sort_key()) {
+            let name = self.key(key).filter(|_| comparable(key.ty().id, value.ty().id))?;
+            return Some(Restriction::Compare(name.in_locale(locale), comparison, self.operand(value)?));
+        }
         let name = self.key(key).filter(|_| comparable(key.ty().id, value.ty().id))?;
         Some(Restriction::Compare(name, comparison, self.operand(value)?))
     }

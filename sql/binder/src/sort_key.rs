@@ -13,9 +13,9 @@ use cairn_sql_types::{Datum, Type, TypeId};
 
 use crate::tree::Expr;
 
-/// Returns the type of the sort keys of a string type or of an array of one.
+/// Returns the type of the sort keys of a type.
 pub fn key_type(value: TypeId) -> TypeId {
-    value.element().and(TypeId::TEXT.array()).unwrap_or(TypeId::TEXT)
+    cairn_sql_types::collation::key_type(value)
 }
 
 /// Returns whether a function computes a sort key or extracts the value from one.
@@ -28,7 +28,7 @@ fn locale_constant(locale: &Arc<str>) -> Expr {
 }
 
 impl Expr {
-    /// Builds the sort key of a string or an array of strings.
+    /// Builds the sort key of a string, or of a value that contains strings.
     #[must_use]
     pub fn sort_key(self, locale: &Arc<str>) -> Self {
         self.key_call(&SORT_KEY, locale)
@@ -36,8 +36,9 @@ impl Expr {
 
     /// Builds a sort key from which [`Self::key_value`] restores the exact value.
     pub(crate) fn lossless_sort_key(self, locale: &Arc<str>) -> Self {
-        let ty = self.ty().id;
-        let is_normalized = matches!(ty.element().unwrap_or(ty), TypeId::BPCHAR | TypeId::CITEXT)
+        let ty = self.ty().id.element().unwrap_or(self.ty().id);
+        let is_normalized = matches!(ty, TypeId::BPCHAR | TypeId::CITEXT | TypeId::JSONB)
+            || ty.is_record()
             || locale.starts_with(NONDETERMINISTIC);
         self.key_call(if is_normalized { &LOSSLESS_SORT_KEY } else { &SORT_KEY }, locale)
     }
@@ -51,6 +52,7 @@ impl Expr {
         let id = self.ty().id;
         // Comparisons relabel `varchar`. Doing so everywhere lets one indexed expression match all uses.
         let value = if id == TypeId::VARCHAR { Expr::Relabel(Box::new(self), TypeId::TEXT.into()) } else { self };
+        // The collation keeps a key from getting a key of its own, also if it is a row.
         let ty = Type::plain(key_type(id)).collated(Collated::Implicit(C));
         Expr::Call { function, args: vec![value, locale_constant(locale)], ty }
     }

@@ -11,6 +11,8 @@ use cairn_sql_types::Type;
 
 use crate::tree::{Query, Statement};
 
+#[doc(hidden)]
+pub use cairn_sql_parser::utility::DatabaseLocale;
 pub use cairn_sql_parser::utility::{
     CopyFormat, DatabaseCommand, DatabaseOptions, DefaultsChange, Discard, ExplainFormat, FetchDirection,
     IsolationLevel, RoleCommand, RoleOptions, TableLock, TransactionModes,

@@ -56,6 +56,7 @@ features! {
     10 MACHINE_REPORTS "the state of every machine in status and metrics"
     11 COMPOSITE_ARRAY_KEYS "keys on arrays of composite types, and tsm_system_rows"
     11 CQL_TIMESTAMPS "write timestamps in CQL tables"
+    11 LINGUISTIC_ORDER "default collations and collated range partitions"
 }
 
 #[derive(Serialize, Deserialize)]

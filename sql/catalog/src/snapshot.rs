@@ -54,7 +54,7 @@ pub struct Catalog {
     /// For tables that were last rewritten by the rebalancer: their `rewritten_at` before it began.
     pub(crate) before_rebalancing: SharedMap<Oid, Timestamp>,
     pub(crate) extensions: Vec<Arc<Extension>>,
-    /// The user-defined collations.
+    /// The user-defined collations, and the default one if it has a locale.
     pub(crate) user_collations: Vec<Arc<Collation>>,
     pub(crate) types: Arc<crate::user_types::UserTypes>,
     pub(crate) comments: Comments,

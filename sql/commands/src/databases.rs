@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cairn_sql_binder::utility::{DatabaseCommand, DatabaseOptions, DefaultsChange};
+use cairn_sql_binder::utility::{DatabaseCommand, DatabaseLocale, DatabaseOptions, DefaultsChange};
 use cairn_sql_catalog::functions::OWNER;
 use cairn_sql_catalog::object_locks::ObjectLock;
 use cairn_sql_catalog::shared::{Defaults, FIRST_DATABASE, SYSTEM_DEFAULTS, Shared, TemplateCopy};
@@ -21,13 +21,14 @@ use cairn_sql_exec::failure::{Failure, catalog_error};
 use cairn_sql_exec::functions::side_effects::EXIT_POLL_INTERVAL;
 use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::settings::{assign, system, table};
-use cairn_sql_exec::time_travel;
 use cairn_sql_exec::transaction::{control, locks};
+use cairn_sql_exec::{lease, time_travel};
 use cairn_sql_short::ddl::Task;
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Access, LockMode};
 
 use crate::authorize::{authorize_database, authorize_defaults, authorize_superuser};
+use crate::database_locale::{ctype_of_copy, new_default_collation};
 use crate::ddl::apply::{self, Interruption};
 use crate::ddl::locking::lock_objects;
 use crate::shared_locks;
@@ -77,13 +78,15 @@ pub async fn run_database_command(
     deadline: Option<Instant>,
     client: &mut impl Client,
 ) -> Result<&'static str, Failure> {
-    run_database_command_future(backend, command, result_options, deadline, &mut ClientRef::new(client)).await
+    run_database_statement(backend, (command, ""), result_options, deadline, &mut ClientRef::new(client)).await
 }
 
+/// Like [`run_database_command`]. The statement's text has the locale of CREATE DATABASE.
+#[doc(hidden)]
 #[inline(never)]
-fn run_database_command_future<'a>(
+pub fn run_database_statement<'a>(
     backend: &'a mut Backend,
-    command: &'a DatabaseCommand,
+    (command, text): (&'a DatabaseCommand, &'a str),
     result_options: ResultOptions<'a>,
     deadline: Option<Instant>,
     client: &'a mut ClientRef<'_>,
@@ -111,7 +114,9 @@ fn run_database_command_future<'a>(
         match command {
             DatabaseCommand::Create { name, template, owner, options } => {
                 let owner = owner.as_ref().map(|owner| backend.resolve_role(owner)).transpose()?;
-                create_database(backend, name, template.as_deref(), owner, options, deadline).await?;
+                let locale = DatabaseLocale::of_statement(text);
+                let new = NewDatabase { name, template: template.as_deref(), owner, options, locale };
+                create_database(backend, new, deadline, client).await?;
             }
             DatabaseCommand::Drop { name, if_exists, .. } => {
                 if find_database_oid(&backend.shared_catalog(), name).is_none()
@@ -235,13 +240,20 @@ fn check_new_database_name(core: &Core, shared: &Shared, name: &str) -> Result<(
     }
 }
 
+/// The clauses of CREATE DATABASE.
+struct NewDatabase<'a> {
+    name: &'a str,
+    template: Option<&'a str>,
+    owner: Option<Oid>,
+    options: &'a DatabaseOptions,
+    locale: DatabaseLocale,
+}
+
 async fn create_database(
     backend: &mut Backend,
-    name: &str,
-    template: Option<&str>,
-    owner: Option<Oid>,
-    options: &DatabaseOptions,
+    NewDatabase { name, template, owner, options, locale }: NewDatabase<'_>,
     deadline: Option<Instant>,
+    client: &mut ClientRef<'_>,
 ) -> Result<(), Failure> {
     check_new_database_name(&backend.core, &backend.shared_catalog(), name)?;
     let source = match template {
@@ -252,6 +264,11 @@ async fn create_database(
     apply_database_options(&mut new, options);
     new.ascii_ctype =
         ctype_of_copy(options.ascii_ctype, source.as_ref().map(|source| source.catalog_spaces.ascii_ctype))?;
+    let template = source.as_ref().map(|source| source.catalog());
+    let collation = new_default_collation(&locale, template.as_deref(), client)?;
+    if collation.is_some() {
+        lease::admit_linguistic_order(&backend.core)?;
+    }
     new.known_as = Some(backend.core.new_remote_database_name());
     let owner = owner.unwrap_or(backend.session_identity().identity.role);
     new.owner = Some(owner.0).filter(|_| owner != OWNER);
@@ -259,7 +276,12 @@ async fn create_database(
     let EngineEntry { name: engine, code } = backend.core.config.large_objects.clone();
     let create = |shared: &mut Shared, edit: &mut Edit<'_>| {
         let (catalog, copied) = shared.create(edit, &new, objects)?;
-        let catalog = large_objects::provide(edit.shard, edit.txn, catalog, &engine, code)?;
+        let mut catalog = large_objects::provide(edit.shard, edit.txn, catalog, &engine, code)?;
+        if let Some(collation) = &collation {
+            let mut edit = Edit::new(edit.shard, edit.txn, &catalog);
+            edit.put_collation(collation.clone())?;
+            catalog = edit.into_catalog();
+        }
         Ok((Some(catalog), copied))
     };
     loop {
@@ -515,21 +537,6 @@ async fn store_defaults(backend: &mut Backend, new: Defaults, deadline: Option<I
         shared.set_defaults(edit.shard, edit.txn, new.clone()).map(|()| (None, ()))
     };
     change_shared_catalog(backend, &base, deadline, set).await
-}
-
-/// Whether a new database has the `LC_CTYPE` `C`. A copy keeps its template's, because its indexes depend on it.
-fn ctype_of_copy(wanted: Option<bool>, template: Option<bool>) -> Result<bool, SqlError> {
-    use cairn_sql_catalog::shared::ctype_name;
-    match (wanted, template) {
-        (Some(wanted), Some(template)) if wanted != template => {
-            let (new, old) = (ctype_name(wanted), ctype_name(template));
-            let message =
-                format!("new LC_CTYPE ({new}) is incompatible with the LC_CTYPE of the template database ({old})");
-            Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
-                .hint("Use the same LC_CTYPE as in the template database, or use template0 as template."))
-        }
-        _ => Ok(wanted.or(template).unwrap_or(false)),
-    }
 }
 
 /// Applies the options that the statement specifies.

@@ -26,6 +26,7 @@ pub mod authorize;
 pub mod capture;
 pub mod changes;
 pub mod copy;
+mod database_locale;
 pub mod databases;
 pub mod ddl;
 pub mod explain;

@@ -187,7 +187,7 @@ impl Backend {
     ) -> Result<Self, SqlError> {
         let mut settings = core.settings.clone();
         settings.database.clone_from(&database_name);
-        settings.use_ctype(database.catalog_spaces.ascii_ctype);
+        settings.use_locale(&database.catalog());
         apply_stored_defaults(&mut settings, &core.shared.borrow(), database.oid, role);
         if began.is_none() {
             let count = || core.sessions.count_by_role(role);

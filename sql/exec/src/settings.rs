@@ -230,10 +230,14 @@ impl Settings {
         self.defaults.insert(name, value.to_owned());
     }
 
-    /// Applies the `LC_CTYPE` of the session's database.
-    pub(crate) fn use_ctype(&mut self, ascii: bool) {
-        self.decoded.eval.ascii_ctype = ascii;
-        self.set_internal("lc_ctype", cairn_sql_catalog::shared::ctype_name(ascii));
+    /// Applies the locale of the session's database.
+    pub(crate) fn use_locale(&mut self, catalog: &cairn_sql_catalog::Catalog) {
+        let [collate, ctype] = catalog.locale_names();
+        self.decoded.eval.ascii_ctype = catalog.home.ascii_ctype;
+        self.set_internal("lc_ctype", ctype);
+        if catalog.default_collation().is_some() {
+            self.set_internal("lc_collate", collate);
+        }
     }
 
     /// Lifts the quotas, because a participant session's coordinator enforces them.

@@ -285,6 +285,49 @@ pub struct DatabaseOptions {
     pub ascii_ctype: Option<bool>,
 }
 
+/// The locale options of CREATE DATABASE, as written.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[doc(hidden)]
+pub struct DatabaseLocale {
+    pub(crate) all: Option<String>,
+    pub(crate) collate: Option<String>,
+    pub(crate) ctype: Option<String>,
+    pub(crate) icu: Option<String>,
+    pub(crate) provider: Option<String>,
+}
+
+impl DatabaseLocale {
+    /// Reads the options from the text of a statement, because the released [`DatabaseCommand`] has no room for them.
+    /// Other statements have none.
+    pub fn of_statement(text: &str) -> Self {
+        crate::grammar::database_locale(text).unwrap_or_default()
+    }
+
+    /// Returns `LC_COLLATE`, or else `LOCALE`.
+    pub fn collate(&self) -> Option<&str> {
+        self.collate.as_deref().or(self.all.as_deref())
+    }
+
+    /// Returns `LC_CTYPE`, or else `LOCALE`.
+    pub fn ctype(&self) -> Option<&str> {
+        self.ctype.as_deref().or(self.all.as_deref())
+    }
+
+    /// Returns `ICU_LOCALE`, or else `LOCALE`, unless another provider is named.
+    pub fn icu(&self) -> Option<&str> {
+        match self.provider.as_deref() {
+            Some("icu") => self.icu.as_deref().or(self.all.as_deref()),
+            Some(_) => None,
+            None => self.icu.as_deref(),
+        }
+    }
+
+    /// Returns whether the provider is `builtin`, which sorts by bytes.
+    pub fn is_builtin(&self) -> bool {
+        self.provider.as_deref() == Some("builtin")
+    }
+}
+
 /// A change to the session defaults of a database or role.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DefaultsChange {

@@ -4,10 +4,12 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_sql_binder::collects_values;
+use cairn_sql_catalog::collation::DEFAULT;
 use cairn_sql_catalog::routine::Routine;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_types::collation::compares_strings;
+use cairn_sql_types::info::TypeInfo;
 use cairn_sql_types::kernel::{Body, Function};
 use cairn_sql_types::{Datum, SqlError, Type, TypeId, functions, io};
 
@@ -27,7 +29,9 @@ enum Support {
 impl Support {
     fn find(backend: &mut Backend, aggregate: &Routine, oid: u32, types: &[TypeId]) -> Result<Self, SqlError> {
         if let Some(function) = functions::by_oid(oid) {
-            if aggregate.input_collation.is_some() && compares_strings(function) {
+            let has_strings = types.iter().any(|ty| TypeInfo::of(*ty).is_some_and(|info| info.collation == DEFAULT));
+            let collation = aggregate.input_collation.unwrap_or(DEFAULT);
+            if compares_strings(function) && has_strings && backend.catalog().sort_locale(collation).is_some() {
                 return Err(SqlError::unsupported(format!("function {} with a linguistic collation", function.name)));
             }
             return Ok(Self::BuiltIn(function, types.to_vec()));

@@ -58,7 +58,7 @@ pub(crate) struct CallState {
 }
 
 /// Executes a `procedure::CALL` node. The routine's own arguments follow its OID. After them come their types if it is
-/// polymorphic, and their collation if that has a locale.
+/// polymorphic, and their collation if that differs from the default.
 pub async fn call_procedure(
     backend: &mut Backend,
     args: &[Datum],

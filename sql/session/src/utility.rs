@@ -265,7 +265,7 @@ async fn dispatch_utility(
         }
         Utility::Close(name) => return cursor::close_cursor(backend.session_state.get_mut(), name.as_deref()),
         Utility::Database(command) => {
-            databases::run_database_command(backend, command, options, deadline, client).await?
+            databases::run_database_statement(backend, (command, &prepared.text), options, deadline, client).await?
         }
         Utility::Role(command) => roles::run_role_command(backend, command, deadline, client).await?,
         Utility::SetDefaults { database, role, change } => {

@@ -47,6 +47,7 @@ mod data_directory;
 mod datetime_indexes;
 mod ddl_after_writes;
 mod ddl_waits;
+mod default_collation;
 mod default_shards;
 mod deferred;
 mod definitions;

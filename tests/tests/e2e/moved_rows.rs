@@ -67,6 +67,12 @@ fn text_keys_of_every_collation() {
 }
 
 #[test]
+fn text_keys_under_a_default_collation() {
+    let setup = "create collation pg_catalog.default (locale = 'en_US.UTF-8')";
+    rows_survive(setup, &[("text", WORD), ("name", WORD), ("text[]", "array[chr(40 + g % 83), g::text]")]);
+}
+
+#[test]
 fn other_string_keys() {
     let keys = [
         ("varchar(20) collate \"sv-x-icu\"", WORD),

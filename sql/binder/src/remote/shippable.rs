@@ -9,6 +9,7 @@ use cairn_sql_catalog::collation::DEFAULT;
 use cairn_sql_catalog::schema::{Column, Oid, Relation, Table};
 use cairn_sql_parser::lexer::token::TokenKind;
 use cairn_sql_parser::lexer::tokenize;
+use cairn_sql_types::comparison::Comparison;
 use cairn_sql_types::functions::row_address;
 use cairn_sql_types::kernel::{Body as Kernel, Function};
 use cairn_sql_types::ty::Collated;
@@ -87,6 +88,10 @@ fn is_coordinator_only(expr: &Expr) -> bool {
         _ if matches!(expr.ty().said.collation, Collated::Explicit(oid) if Oid(oid) >= Oid::FIRST_USER) => true,
         // A deparsed value has no implicit collation.
         _ if expr.applies_locale() && expr.any(is_collated_value) => true,
+        Expr::Call { function, args, .. } if Comparison::of(function).is_some_and(|own| own != Comparison::Equal) => {
+            overrides_default(args)
+        }
+        Expr::Extreme { args, .. } if overrides_default(args) => true,
         // Text search configurations have the same OIDs everywhere.
         _ => ty != TypeId::REGCONFIG && ty.element().unwrap_or(ty).is_oid_alias(),
     }
@@ -95,6 +100,13 @@ fn is_coordinator_only(expr: &Expr) -> bool {
 fn is_collated_value(expr: &Expr) -> bool {
     matches!(expr, Expr::Const(..) | Expr::Param(..))
         && matches!(expr.ty().said.collation, Collated::Implicit(oid) if oid != DEFAULT)
+}
+
+/// Returns whether only a value's implicit collation keeps these operands from being compared in the default order.
+fn overrides_default(operands: &[Expr]) -> bool {
+    let is_collated = |expr: &Expr| !matches!(expr.ty().said.collation.oid(), None | Some(DEFAULT));
+    let is_own = |expr: &Expr| matches!(expr, Expr::Column(..)) && is_collated(expr);
+    operands.iter().any(|own| own.any(is_collated_value)) && !operands.iter().any(|own| own.any(is_own))
 }
 
 /// Returns whether this is the time zone or a custom setting. Remote sessions have the coordinator's values of these,

@@ -43,6 +43,13 @@ impl Catalog {
         key.collation.or_else(of_column).unwrap_or_else(|| key.own_collation(table))
     }
 
+    /// Returns the locale that sorts an index or partition key, or `None` for byte order.
+    #[doc(hidden)]
+    pub fn key_locale(&self, table: &Table, key: &IndexColumn) -> Option<Arc<str>> {
+        let is_bytewise = key.class.is_some_and(|class| class.name.ends_with("_pattern_ops"));
+        self.sort_locale(self.key_collation(table, key)).filter(|_| key.own_collation(table) != 0 && !is_bytewise)
+    }
+
     /// Returns the sort keys that an index gets when it is built.
     pub fn sort_keys_for(&self, table: &Table, index: &Index) -> Option<SortKeys> {
         if !index.method.has_entries() || index.is_exclusion() {
@@ -50,17 +57,31 @@ impl Catalog {
         }
         let is_for_order = index.method == Method::Btree && !index.unique;
         let locale = |key: &IndexColumn| {
-            let is_bytewise = key.class.is_some_and(|class| class.name.ends_with("_pattern_ops"));
-            let is_collatable = key.own_collation(table) != 0;
-            self.sort_locale(self.key_collation(table, key)).filter(|_| is_collatable && !is_bytewise).filter(
-                |locale| is_for_order || locale.starts_with(NONDETERMINISTIC) && key.ty(table).id != TypeId::CITEXT,
-            )
+            self.key_locale(table, key).filter(|locale| {
+                is_for_order || locale.starts_with(NONDETERMINISTIC) && key.ty(table).id != TypeId::CITEXT
+            })
         };
         let locales: Vec<_> = index.columns.iter().map(locale).collect();
         if index.stores_digests() && locales == [None] {
             return Some(SortKeys { version: DIGEST.into(), locales: vec![Some(DIGEST.into())] });
         }
         locales.iter().any(Option::is_some).then(|| SortKeys { version: VERSION.into(), locales })
+    }
+}
+
+/// Fails with 0A000 if a distribution key starts with `jsonb` under a default collation. The rebalancer reads rows in
+/// byte order, which no COLLATE clause can request for that type.
+pub fn check_distribution_order(catalog: &Catalog) -> Result<(), SqlError> {
+    let starts_with_jsonb = |table: &Arc<Table>| match (&table.spread, &table.distribution) {
+        (Some(_), Distribution::By(columns)) => columns
+            .first()
+            .map(|at| table.columns[*at].ty.id)
+            .is_some_and(|ty| ty.element().unwrap_or(ty) == TypeId::JSONB),
+        _ => false,
+    };
+    match catalog.sort_locale(super::DEFAULT).is_some() && catalog.tables().any(starts_with_jsonb) {
+        true => Err(SqlError::unsupported("a jsonb distribution key in a database with a linguistic collation")),
+        false => Ok(()),
     }
 }
 

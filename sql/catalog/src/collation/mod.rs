@@ -1,5 +1,8 @@
-//! Collations. A collation either sorts by bytes, like the default one, or is *linguistic*: it has a locale whose rules
-//! come from ICU. Its locale never changes.
+//! Collations. A collation either sorts by bytes, or is *linguistic*: it has a locale whose rules come from ICU. Its
+//! locale never changes.
+//!
+//! The default collation sorts by bytes, unless the database stores a collation with the OID [`DEFAULT`]. That row is
+//! written at most once, before the database has tables.
 
 mod built_in;
 mod index;
@@ -8,18 +11,19 @@ use std::sync::Arc;
 
 use cairn_sql_types::collation::{NONDETERMINISTIC, from_icu_name, from_libc_name, is_byte_order};
 use cairn_sql_types::functions::quote_ident;
+use cairn_sql_types::info::TypeInfo;
 use cairn_sql_types::ty::Collated;
 use cairn_sql_types::user::MARK;
-use cairn_sql_types::{Type, TypeId};
+use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
 use serde::{Deserialize, Serialize};
 
 pub use self::index::SortKeys;
 #[doc(hidden)]
-pub use self::index::check_nondeterministic_keys;
+pub use self::index::{check_distribution_order, check_nondeterministic_keys};
 use crate::comment::class;
 use crate::edit::Edit;
 use crate::error::CatalogError;
-use crate::schema::{Column, Oid};
+use crate::schema::{Column, Oid, SystemRelation, Table};
 use crate::snapshot::Catalog;
 use crate::spaces::Kind;
 use crate::stored;
@@ -70,6 +74,25 @@ impl Collation {
         self.locale(&self.ctype)
     }
 
+    /// Returns a collation with this one's locale, as the default of a database.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn into_default(self) -> Self {
+        Self { oid: DEFAULT, schema: Oid::PG_CATALOG.0, name: "default".into(), utf8: false, version: None, ..self }
+    }
+
+    /// Returns whether two collations sort and convert case alike.
+    #[doc(hidden)]
+    pub fn has_same_locale(&self, other: &Self) -> bool {
+        (self.sort_locale(), self.ctype_locale()) == (other.sort_locale(), other.ctype_locale())
+    }
+
+    /// Returns the name of the locale that sorts text, as it was given.
+    #[doc(hidden)]
+    pub fn locale_name(&self) -> &str {
+        self.icu_locale.as_deref().unwrap_or(&self.collate)
+    }
+
     /// CREATE COLLATION has validated the names.
     fn locale(&self, libc_name: &str) -> Option<Arc<str>> {
         match &self.icu_locale {
@@ -98,12 +121,54 @@ impl Catalog {
 
     /// Returns the collations that CREATE COLLATION has defined.
     pub fn user_collations(&self) -> impl Iterator<Item = &Arc<Collation>> {
-        self.user_collations.iter()
+        self.user_collations.iter().filter(|collation| collation.oid != DEFAULT)
+    }
+
+    /// Returns the database's default collation, if it has a locale.
+    #[doc(hidden)]
+    #[inline]
+    pub fn default_collation(&self) -> Option<&Arc<Collation>> {
+        self.user_collations.iter().find(|collation| collation.oid == DEFAULT)
+    }
+
+    /// Fails with 55000 if the database has a default collation, or anything that is stored in the default order.
+    #[doc(hidden)]
+    pub fn check_default_definable(&self) -> Result<(), SqlError> {
+        // The server's own tables have only indexes that stay valid in any order.
+        let is_users = |table: &&Arc<Table>| {
+            table.is_temporary() || self.schema_by_oid(table.schema).is_some_and(|own| !own.name.starts_with("pg_"))
+        };
+        let reason = if let Some(own) = self.default_collation() {
+            format!("already has the locale \"{}\"", own.locale_name())
+        } else if let Some(table) = self.tables().find(is_users) {
+            format!("has table \"{}\"", table.name)
+        } else if let Some(ty) = self.user_types().find(|ty| ty.id.is_range()) {
+            format!("has range type \"{}\"", ty.name)
+        } else {
+            return Ok(());
+        };
+        let message = format!("cannot set the default collation of a database that {reason}");
+        Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .hint("Create another database with LOCALE, and load a dump into it."))
+    }
+
+    /// Returns whether a collation can give other results than the default one.
+    #[doc(hidden)]
+    pub fn overrides_default(&self, collation: u32) -> bool {
+        collation != DEFAULT && (self.default_collation().is_some() || self.has_locale(collation))
+    }
+
+    /// Returns `datcollate` and `datctype`.
+    #[doc(hidden)]
+    pub fn locale_names(&self) -> [&str; 2] {
+        let default = self.default_collation().filter(|own| !own.collate.is_empty());
+        let ctype = default.filter(|own| !is_byte_order(&own.ctype)).map(|own| own.ctype.as_str());
+        [default.map_or("C", |own| &own.collate), ctype.unwrap_or(crate::shared::ctype_name(self.home.ascii_ctype))]
     }
 
     /// Returns the collation with this OID.
     pub fn collation(&self, oid: u32) -> Option<&Arc<Collation>> {
-        self.user_collations().find(|collation| collation.oid == oid).or_else(|| built_in::by_oid(oid))
+        self.user_collations.iter().find(|collation| collation.oid == oid).or_else(|| built_in::by_oid(oid))
     }
 
     /// Returns the collation of this name in this schema.
@@ -133,7 +198,28 @@ impl Catalog {
 
     /// Returns the type of a reference to a column.
     pub fn column_type(&self, column: &Column) -> Type {
-        self.annotated_type(column.ty, column.domain, column.notes.collation)
+        self.with_name_collation(self.annotated_type(column.ty, column.domain, column.notes.collation))
+    }
+
+    /// Gives the type `name` its collation "C". That is needed only if the default collation differs.
+    #[doc(hidden)]
+    #[inline]
+    pub fn with_name_collation(&self, ty: Type) -> Type {
+        let is_default = matches!(ty.said.collation, Collated::Derived | Collated::Implicit(DEFAULT));
+        match self.default_collation().is_some() && is_default && ty.id.element().unwrap_or(ty.id) == TypeId::NAME {
+            true => ty.collated(Collated::Implicit(C)),
+            false => ty,
+        }
+    }
+
+    /// Returns the type of a reference to a column of a system relation. As in PostgreSQL, all text in the catalogs and
+    /// in `information_schema` has the collation "C".
+    #[doc(hidden)]
+    pub fn system_column_type(&self, relation: &SystemRelation, ty: TypeId) -> Type {
+        let is_bytewise = self.default_collation().is_some()
+            && (!relation.view || relation.schema != Oid::PG_CATALOG)
+            && TypeInfo::of(ty).is_some_and(|info| info.collation != 0);
+        if is_bytewise { Type::plain(ty).collated(Collated::Implicit(C)) } else { self.with_name_collation(ty.into()) }
     }
 
     /// Returns a collation's name for SQL text: quoted if necessary, and schema-qualified if it is not visible on this

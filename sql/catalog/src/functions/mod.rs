@@ -184,7 +184,7 @@ pub fn call(
             let locale = call.catalog.sort_locale(call.oid(0).0);
             Ok(locale.map_or(Datum::Null, |_| Datum::text(cairn_sql_types::collation::VERSION)))
         }
-        // The default collation sorts by bytes, and so has no version.
+        // Each index records the version of its sort keys, so a database has none.
         "pg_database_collation_actual_version" => Ok(Datum::Null),
         "pg_get_publication_tables" => crate::system::publications::tables_of(catalog, call.text(0)),
         "pg_get_replica_identity_index" => {

@@ -1,6 +1,7 @@
 //! Partition bounds, and the routing of a key to its partition.
 //!
-//! Bounds are compared as bytes. Each value is a tag followed by its index key encoding, which is prefix-free.
+//! Bounds are compared as bytes. Each value is a tag followed by its index key encoding, which is prefix-free. In a range
+//! bound, a value with a linguistic collation is replaced by its sort key. Those keys are never stored.
 //!
 //! ```text
 //!   MINVALUE  0        value  1 <key>        MAXVALUE  2        NULL in a list  3
@@ -9,6 +10,7 @@
 use std::sync::Arc;
 
 use cairn_base::key::{KeyOrder, KeyWriter};
+use cairn_sql_types::collation::{key_type, sort_key};
 use cairn_sql_types::functions::partition_hash;
 use cairn_sql_types::key::encode_key;
 use cairn_sql_types::{Datum, SqlError, TypeId};
@@ -80,8 +82,12 @@ pub struct Bound {
     pub spec: BoundSpec,
     /// The types of the parent's key columns.
     pub types: Vec<TypeId>,
+    pub(super) locales: Locales,
     spans: Vec<Span>,
 }
+
+/// The locale of each column of a range key, or `None` for byte order. It is empty if no column has one.
+pub(super) type Locales = Vec<Option<Arc<str>>>;
 
 /// The encoded keys from `start` up to `end`, which is excluded. For a list value or a hash bound, they are equal.
 #[derive(Clone, Debug)]
@@ -91,21 +97,30 @@ pub(super) struct Span {
 }
 
 /// Appends the encoding of a value.
-pub(super) fn encode(value: &Datum, ty: TypeId, out: &mut Vec<u8>) -> Result<(), SqlError> {
+pub(super) fn encode(value: &Datum, ty: TypeId, locale: Option<&str>, out: &mut Vec<u8>) -> Result<(), SqlError> {
     if value.is_null() {
         out.push(NULL_TAG);
         return Ok(());
     }
     out.push(VALUE_TAG);
-    encode_key(value, ty, KeyOrder::ASC, &mut KeyWriter::new(out))
+    match locale {
+        Some(locale) => {
+            encode_key(&sort_key(value, ty, locale)?, key_type(ty), KeyOrder::ASC, &mut KeyWriter::new(out))
+        }
+        None => encode_key(value, ty, KeyOrder::ASC, &mut KeyWriter::new(out)),
+    }
 }
 
-fn encode_range(values: &[RangeValue], types: &[TypeId]) -> Result<Arc<[u8]>, SqlError> {
+pub(super) fn locale_at(locales: &Locales, at: usize) -> Option<&str> {
+    locales.get(at)?.as_deref()
+}
+
+fn encode_range(values: &[RangeValue], types: &[TypeId], locales: &Locales) -> Result<Arc<[u8]>, SqlError> {
     let mut out = Vec::new();
-    for (value, ty) in values.iter().zip(types) {
+    for (at, (value, ty)) in values.iter().zip(types).enumerate() {
         match value {
             RangeValue::Min => out.push(MIN_TAG),
-            RangeValue::Value(value) => encode(value, *ty, &mut out)?,
+            RangeValue::Value(value) => encode(value, *ty, locale_at(locales, at), &mut out)?,
             RangeValue::Max => out.push(MAX_TAG),
         }
     }
@@ -123,7 +138,20 @@ fn hash_parts(key: &[u8]) -> (u32, u32) {
 
 impl Bound {
     /// Creates a bound for a key of these types. Repeated list values are dropped.
-    pub fn new(mut spec: BoundSpec, types: Vec<TypeId>) -> Result<Self, SqlError> {
+    pub fn new(spec: BoundSpec, types: Vec<TypeId>) -> Result<Self, SqlError> {
+        Self::collated(spec, types, Vec::new())
+    }
+
+    /// Like [`Self::new`], for key columns that sort by these locales. Only a range needs them.
+    #[doc(hidden)]
+    pub fn collated(
+        mut spec: BoundSpec,
+        types: Vec<TypeId>,
+        mut locales: Vec<Option<Arc<str>>>,
+    ) -> Result<Self, SqlError> {
+        if !matches!(spec, BoundSpec::Range(..)) || locales.iter().all(Option::is_none) {
+            locales.clear();
+        }
         let point = |key: Arc<[u8]>| Span { start: key.clone(), end: key };
         let mut spans = Vec::new();
         match &mut spec {
@@ -132,7 +160,7 @@ impl Bound {
                 let mut seen = FxHashSet::default();
                 for value in std::mem::take(values) {
                     let mut key = Vec::new();
-                    encode(&value, types.first().copied().unwrap_or(TypeId::UNKNOWN), &mut key)?;
+                    encode(&value, types.first().copied().unwrap_or(TypeId::UNKNOWN), None, &mut key)?;
                     if seen.insert(key.clone()) {
                         spans.push(point(key.into()));
                         values.push(value);
@@ -140,11 +168,20 @@ impl Bound {
                 }
             }
             BoundSpec::Range(from, to) => {
-                spans.push(Span { start: encode_range(from, &types)?, end: encode_range(to, &types)? });
+                spans.push(Span {
+                    start: encode_range(from, &types, &locales)?,
+                    end: encode_range(to, &types, &locales)?,
+                });
             }
             BoundSpec::Hash { modulus, remainder } => spans.push(point(hash_key(*modulus, *remainder).into())),
         }
-        Ok(Self { spec, types, spans })
+        Ok(Self { spec, types, locales, spans })
+    }
+
+    /// Returns whether this is a range in a linguistic order.
+    #[doc(hidden)]
+    pub fn is_collated(&self) -> bool {
+        !self.locales.is_empty()
     }
 
     /// Returns whether this is the bound of a default partition.
@@ -163,12 +200,16 @@ impl Bound {
 pub struct Partitions {
     pub(super) spans: Vec<(Span, Oid)>,
     pub(super) default: Option<Oid>,
+    /// Those of every range bound.
+    pub(super) locales: Locales,
 }
 
 impl Partitions {
     pub(super) fn insert(&mut self, table: Oid, bound: &Bound) {
         if bound.is_default() {
             self.default = Some(table);
+        } else {
+            self.locales.clone_from(&bound.locales);
         }
         let new: Vec<_> = bound.spans.iter().filter(|span| self.exactly(&span.start).is_none()).cloned().collect();
         self.spans.extend(new.into_iter().map(|span| (span, table)));
@@ -224,7 +265,9 @@ impl Partitions {
             return Ok(self.moduli().find_map(|(modulus, _)| self.exactly(&hash_key(modulus, remainder(modulus)))));
         }
         let mut key = Vec::with_capacity(32);
-        types.zip(values).try_for_each(|(ty, value)| encode(value, ty, &mut key))?;
+        for (at, (ty, value)) in types.zip(values).enumerate() {
+            encode(value, ty, locale_at(&self.locales, at), &mut key)?;
+        }
         Ok(match strategy {
             Strategy::Range if values.iter().any(Datum::is_null) => None,
             Strategy::Range => {

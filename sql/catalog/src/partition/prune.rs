@@ -7,7 +7,7 @@ use std::sync::Arc;
 use cairn_sql_types::comparison::{Comparison, KeyValue};
 use cairn_sql_types::{Datum, SqlError};
 
-use super::bound::{MAX_TAG, VALUE_TAG, encode};
+use super::bound::{MAX_TAG, VALUE_TAG, encode, locale_at};
 use super::locks::Reached;
 use super::{PartitionKey, Partitions, Strategy};
 use crate::schema::{IndexColumn, IndexKey, Table};
@@ -29,6 +29,13 @@ impl KeyName {
             IndexKey::Column(at) => KeyName::Column(table.columns[*at].name.clone()),
             IndexKey::Expression(expression) => KeyName::Expression(expression.text.clone()),
         }
+    }
+
+    /// Returns the name under which this key is compared in the order of a locale. The operands remain values.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_locale(&self, locale: &str) -> Self {
+        KeyName::Expression(format!("{locale}:{self:?}").into())
     }
 }
 
@@ -157,8 +164,14 @@ impl Level<'_> {
         // The encoded keys that the comparisons on the first column allow; `to` is excluded.
         let (mut from, mut to, mut is_bounded) = (vec![VALUE_TAG], vec![MAX_TAG], false);
         for (at, (name, ty)) in self.names.iter().zip(self.key.types(self.table)).enumerate() {
+            let locale = locale_at(&self.bounds.locales, at);
+            // Equality is the same in every order. Other comparisons must be in the order of the bounds.
+            let collated = locale.map(|locale| name.in_locale(locale));
+            let ordered = collated.as_ref().unwrap_or(name);
             let comparisons = restrictions.iter().filter_map(|restriction| match restriction {
-                Restriction::Compare(own, comparison, operand) if own == name => {
+                Restriction::Compare(own, comparison, operand)
+                    if own == if *comparison == Comparison::Equal { name } else { ordered } =>
+                {
                     Some((*comparison, &self.operands[*operand]))
                 }
                 _ => None,
@@ -174,7 +187,7 @@ impl Level<'_> {
                 };
                 if at == 0 && self.key.strategy != Strategy::Hash {
                     let mut first = Vec::new();
-                    encode(&operand, ty, &mut first)?;
+                    encode(&operand, ty, locale, &mut first)?;
                     let after = [&first[..], &[u8::MAX]].concat();
                     (from, to) = match comparison {
                         Comparison::Less => (from, to.min(first)),

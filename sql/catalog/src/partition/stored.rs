@@ -36,6 +36,9 @@ enum StoredKeyColumn {
 pub(crate) struct StoredPartitionOf {
     parent: u32,
     types: Vec<u32>,
+    /// The locale of each key column of a range, if any has one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    locales: Vec<Option<Arc<str>>>,
     bound: StoredBound,
     inherited: Vec<(u32, u32)>,
 }
@@ -117,7 +120,8 @@ impl StoredPartitionOf {
             BoundSpec::Hash { modulus, remainder } => StoredBound::Hash { modulus, remainder },
         };
         let inherited = link.inherited.iter().map(|(own, parent)| (own.0, parent.0)).collect();
-        Ok(Self { parent: link.parent.0, types: types.iter().map(|ty| ty.0).collect(), bound, inherited })
+        let locales = link.bound.locales.clone();
+        Ok(Self { parent: link.parent.0, types: types.iter().map(|ty| ty.0).collect(), locales, bound, inherited })
     }
 
     pub(crate) fn load(self) -> Result<Arc<PartitionOf>, CatalogError> {
@@ -137,7 +141,7 @@ impl StoredPartitionOf {
         };
         let spec = texts
             .try_map(|at, text| load_missing(Type::plain(*types.get(at).ok_or_else(|| corrupt("bound"))?), text))?;
-        let bound = Arc::new(Bound::new(spec, types).map_err(|_| corrupt("bound"))?);
+        let bound = Arc::new(Bound::collated(spec, types, self.locales).map_err(|_| corrupt("bound"))?);
         let inherited = self.inherited.into_iter().map(|(own, parent)| (Oid(own), Oid(parent))).collect();
         Ok(Arc::new(PartitionOf { parent: Oid(self.parent), bound, inherited }))
     }

@@ -67,6 +67,24 @@ pub(super) fn add_types_of(catalog: &Catalog, table: &Table, found: &mut Vec<Arc
     }
 }
 
+/// Returns the options of CREATE COLLATION, and the condition under which a row of `pg_collation` has them.
+fn collation_options(collation: &Collation) -> (String, String) {
+    let (collate, ctype) = (literal(&collation.collate), literal(&collation.ctype));
+    match collation.icu_locale.as_deref().map(literal) {
+        Some(locale) => {
+            let is_deterministic = !collation.nondeterministic;
+            (
+                format!("PROVIDER = icu, LOCALE = {locale}, DETERMINISTIC = {is_deterministic}"),
+                format!("colliculocale = {locale} AND collisdeterministic = {is_deterministic}"),
+            )
+        }
+        None => (
+            format!("LC_COLLATE = {collate}, LC_CTYPE = {ctype}"),
+            format!("collcollate = {collate} AND collctype = {ctype}"),
+        ),
+    }
+}
+
 fn made_of(ty: &UserType) -> Vec<TypeId> {
     match &ty.form {
         Form::Enum(_) | Form::Range(_) => Vec::new(),
@@ -147,9 +165,11 @@ impl RemoteSchema<'_> {
         gone.into_iter().map(|own| release_extension(&own.name, mark)).collect()
     }
 
-    /// Builds the commands that create all missing extensions and user-defined collations.
+    /// Builds the commands that create all missing extensions and collations, including the default collation.
     pub fn extensions_and_collations(self) -> Vec<String> {
-        let mut commands = Vec::new();
+        let define =
+            |own: &Arc<Collation>| format!("CREATE COLLATION pg_catalog.\"default\" ({})", collation_options(own).0);
+        let mut commands = Vec::from_iter(self.catalog.default_collation().map(define));
         for extension in self.catalog.extensions().filter(|extension| &*extension.name != "plpgsql") {
             let (name, schema) = (quote_ident(&extension.name), self.schema(extension.schema));
             commands.extend((extension.schema != Oid::PG_CATALOG).then(|| self.provide_schema(extension.schema)));
@@ -174,20 +194,7 @@ impl RemoteSchema<'_> {
     /// of another database may use it.
     fn make_collation(self, collation: &Collation) -> [String; 3] {
         let name = self.name_in(Oid(collation.schema), &collation.name);
-        let (collate, ctype) = (literal(&collation.collate), literal(&collation.ctype));
-        let (options, is_same) = match collation.icu_locale.as_deref().map(literal) {
-            Some(locale) => {
-                let is_deterministic = !collation.nondeterministic;
-                (
-                    format!("PROVIDER = icu, LOCALE = {locale}, DETERMINISTIC = {is_deterministic}"),
-                    format!("colliculocale = {locale} AND collisdeterministic = {is_deterministic}"),
-                )
-            }
-            None => (
-                format!("LC_COLLATE = {collate}, LC_CTYPE = {ctype}"),
-                format!("collcollate = {collate} AND collctype = {ctype}"),
-            ),
-        };
+        let (options, is_same) = collation_options(collation);
         let make_room = format!(
             "DECLARE leftover oid := to_regcollation({0}); BEGIN \
              IF EXISTS (SELECT FROM pg_collation WHERE oid = leftover AND ({is_same}) IS NOT TRUE) THEN \

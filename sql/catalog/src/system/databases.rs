@@ -52,18 +52,24 @@ pub fn names<'a>(catalog: &Catalog, facts: &'a Facts) -> impl Iterator<Item = (O
 fn databases(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
     let row = |oid: Oid, name: &str, made: Option<&Database>| {
         let limit = made.and_then(|made| made.sessions_max).map_or(-1, |most| i32::try_from(most).unwrap_or(i32::MAX));
+        let own =
+            facts.databases.iter().map(|now| &*now.catalog).chain([catalog]).rfind(|own| own.home.database == oid);
+        let plain = ["C", ctype_name(made.is_some_and(|made| made.ascii_ctype))];
+        let [collate, ctype] = own.map_or(plain, Catalog::locale_names);
+        let icu_locale = own.and_then(|own| own.default_collation()?.icu_locale.as_deref());
         Row::of(&PG_DATABASE)
             .set("oid", oid)
             .set("datname", name)
             .set("datdba", facts.shared.owner_of(oid))
             .set("encoding", 6)
-            .set("datlocprovider", "c")
+            .set("datlocprovider", if icu_locale.is_some() { "i" } else { "c" })
             .set("datistemplate", made.is_some_and(|made| made.template))
             .set("datallowconn", !made.is_some_and(|made| made.closed))
             .set("datconnlimit", limit)
             .set("dattablespace", Oid(1663))
-            .set("datcollate", "C")
-            .set("datctype", ctype_name(made.is_some_and(|made| made.ascii_ctype)))
+            .set("datcollate", collate)
+            .set("datctype", ctype)
+            .set("daticulocale", icu_locale.map_or(Datum::Null, Datum::text))
             .done()
     };
     let first = row(FIRST_DATABASE, name_of_first(catalog, facts), facts.shared.first.as_ref());

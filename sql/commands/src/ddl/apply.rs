@@ -283,6 +283,7 @@ pub(crate) fn try_catalog_change(
         }
         ddl.check_temporary_routines()?;
         cairn_sql_catalog::collation::check_nondeterministic_keys(ddl.catalog())?;
+        cairn_sql_catalog::collation::check_distribution_order(ddl.catalog())?;
         if !temporary && cairn_sql_exec::lease::gates_definitions(&core) {
             let Edit { shard, txn, catalog, .. } = &mut ddl.edit;
             cairn_sql_exec::lease::admit_definitions(&core, (&**shard, &mut **txn), &base, catalog)?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cairn_sql_binder::ddl::CollationDdl;
-use cairn_sql_catalog::collation::{Collation, stored_name};
+use cairn_sql_catalog::collation::{Collation, DEFAULT, stored_name};
 use cairn_sql_catalog::schema::{Table, View};
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_short::Stop;
@@ -34,6 +34,10 @@ impl DdlContext<'_> {
     pub(crate) fn run_collation(&mut self, ddl: &CollationDdl) -> DdlResult {
         match ddl {
             CollationDdl::Put { collation, tag } => {
+                if collation.oid == DEFAULT {
+                    // Other DDL may have committed since the statement was bound.
+                    self.catalog().check_default_definable()?;
+                }
                 let changed = collation.oid != 0;
                 let readers = if changed { self.views_with_collations() } else { Vec::new() };
                 let oid = if changed { collation.oid } else { self.edit.new_oid().map_err(stop_from_catalog_error)?.0 };

@@ -206,6 +206,8 @@ pub(super) fn locks_database(catalog: &Catalog, ddl: &Ddl) -> bool {
         Ddl::Publication { put: Some(new), .. } => new.ddl,
         Ddl::Object(ObjectDdl::Put { object, .. }) => catalog.objects.get(object.oid).is_some(),
         Ddl::Object(_) => true,
+        // Only a database without tables may get a default collation.
+        Ddl::Collation(CollationDdl::Put { collation, .. }) => collation.oid == cairn_sql_catalog::collation::DEFAULT,
         _ => false,
     }
 }

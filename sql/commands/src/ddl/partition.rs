@@ -286,7 +286,9 @@ fn new_bound(
         }
         value => Ok(value),
     })?;
-    let (bound, name) = (Bound::new(spec, types)?, &table.name);
+    let columns = parent.partition_key().into_iter().flat_map(|key| &key.columns);
+    let locales = columns.map(|column| ddl.catalog().key_locale(parent, column)).collect();
+    let (bound, name) = (Bound::collated(spec, types, locales)?, &table.name);
     if let (BoundSpec::Range(from, to), true) = (&bound.spec, bound.is_empty_range()) {
         let [from, to] = [from, to].map(|values| range_text(ddl.eval, &bound.types, values));
         return Err(invalid(format!("empty range bound specified for partition \"{name}\""))

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use cairn_base::key::{KeyOrder, KeyReader, KeyWriter};
 use cairn_sql_catalog::Catalog;
+use cairn_sql_catalog::collation::DEFAULT;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::sharding::{BucketMove, BucketPlacement};
 use cairn_sql_exec::backend::Backend;
@@ -201,7 +202,8 @@ fn key_range_filter(column: &str, ty: TypeId, (after, upto): (Option<&Datum>, Op
 /// Returns SQL for the first column of a table's distribution key that sorts like its key encoding, and its type.
 fn range_column(catalog: &Catalog, table: &Table) -> (String, TypeId) {
     let column = &table.columns[distribution_columns(table)[0]];
-    let is_linguistic = catalog.column_type(column).said.collation.oid().is_some_and(|oid| catalog.has_locale(oid));
+    let collation = catalog.column_type(column).said.collation.oid().unwrap_or(DEFAULT);
+    let is_linguistic = has_collatable_key(table) && catalog.has_locale(collation);
     let collation = if is_linguistic { " COLLATE pg_catalog.\"C\"" } else { "" };
     (format!("{}{collation}", quote_ident(&column.name)), column.ty.id)
 }

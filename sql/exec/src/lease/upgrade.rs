@@ -201,6 +201,7 @@ pub(crate) fn followers_check_partitions(core: &Core) -> bool {
 /// Fails with 55000 if a change adds the first object of a kind that a running instance cannot load.
 #[doc(hidden)]
 pub fn admit_new_formats(core: &Core, before: &Catalog, after: &Catalog) -> Result<(), SqlError> {
+    admit_locales(core, after)?;
     admit_cql_timestamps(core, before, after)?;
     admit_kinds(core, Feature::PLACEMENT_FORMAT_2, new_object_kinds, [before, after])?;
     admit_kinds(core, Feature::COMPOSITE_ARRAY_KEYS, composite_array_kinds, [before, after])
@@ -247,4 +248,22 @@ fn admit_cql_timestamps(core: &Core, before: &Catalog, after: &Catalog) -> Resul
     Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
         .detail(format!("Instance {instance} runs an earlier release, which would ignore them."))
         .hint("Upgrade all instances first."))
+}
+
+/// Fails with 55000 if an instance cannot load a default collation, or a range partition with a linguistic collation.
+#[doc(hidden)]
+pub fn admit_linguistic_order(core: &Core) -> Result<(), SqlError> {
+    let Some(instance) = core.grantor.versions.instance_without(Feature::LINGUISTIC_ORDER) else { return Ok(()) };
+    let message = "cannot create a default collation or a collated range partition during an upgrade";
+    Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        .detail(format!("Instance {instance} runs an earlier release, which cannot load it."))
+        .hint("Upgrade all instances first."))
+}
+
+fn admit_locales(core: &Core, catalog: &Catalog) -> Result<(), SqlError> {
+    let is_collated = |table: &Arc<Table>| table.partition_of().is_some_and(|link| link.bound.is_collated());
+    match admit_linguistic_order(core) {
+        Err(error) if catalog.default_collation().is_some() || catalog.tables().any(is_collated) => Err(error),
+        _ => Ok(()),
+    }
 }

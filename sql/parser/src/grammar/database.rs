@@ -8,7 +8,7 @@ use super::{Parsed, Parser};
 use crate::ast::Name;
 use crate::ast::ddl::Utility;
 use crate::lexer::token::TokenKind;
-use crate::utility::{DatabaseCommand, DatabaseOptions, DefaultsChange, PlainUtility, TraceCommand};
+use crate::utility::{DatabaseCommand, DatabaseLocale, DatabaseOptions, DefaultsChange, PlainUtility, TraceCommand};
 
 /// Fails without a position, as PostgreSQL does for these options.
 fn refused<T>(state: SqlState, message: String) -> Parsed<T> {
@@ -19,7 +19,7 @@ fn refused<T>(state: SqlState, message: String) -> Parsed<T> {
 /// other statement.
 pub(super) fn database_statement(p: &mut Parser<'_>) -> Parsed<Option<Utility>> {
     let command = match (p.word_ahead(0), p.word_ahead(1)) {
-        (Some("create"), Some("database")) => create_database(p)?,
+        (Some("create"), Some("database")) => create_database(p, &mut DatabaseLocale::default())?,
         (Some("create"), Some("schema")) => return schema_with_elements(p),
         (Some("drop"), Some("database")) => drop_database(p)?,
         (Some("alter"), Some("database")) => return alter_database(p).map(Some),
@@ -31,7 +31,7 @@ pub(super) fn database_statement(p: &mut Parser<'_>) -> Parsed<Option<Utility>> 
 }
 
 /// `CREATE DATABASE name [WITH] [OWNER = x] [TEMPLATE = x] ...`
-fn create_database(p: &mut Parser<'_>) -> Parsed<DatabaseCommand> {
+pub(super) fn create_database(p: &mut Parser<'_>, locale: &mut DatabaseLocale) -> Parsed<DatabaseCommand> {
     p.skip(2);
     let name = p.name()?.text.into_string();
     p.eat_word("with");
@@ -58,24 +58,20 @@ fn create_database(p: &mut Parser<'_>) -> Parsed<DatabaseCommand> {
                     return p.unsupported("a database encoding other than UTF8", option.pos);
                 }
             }
-            "locale" | "lc_collate" | "lc_ctype" | "icu_locale" => {
-                // LC_CTYPE overrides LOCALE, in whichever order they are given.
-                if &*option.text == "lc_ctype" || &*option.text == "locale" && options.ascii_ctype.is_none() {
-                    options.ascii_ctype = Some(matches!(value.as_str(), "C" | "POSIX"));
-                }
-                if !matches!(value.as_str(), "C" | "POSIX" | "C.UTF-8" | "C.utf8" | "") {
-                    let message = format!("locale \"{value}\" has no effect on ordering: text is compared bytewise");
-                    p.notices.push(crate::notice::Notice::new(SqlState::SUCCESSFUL_COMPLETION, message));
-                }
-            }
+            "locale" => locale.all = Some(value),
+            "lc_collate" => locale.collate = Some(value),
+            "lc_ctype" => locale.ctype = Some(value),
+            "icu_locale" => locale.icu = Some(value),
+            "locale_provider" => locale.provider = Some(value.to_ascii_lowercase()),
             "tablespace" if value != "pg_default" => {
                 return refused(SqlState::UNDEFINED_OBJECT, format!("tablespace \"{value}\" does not exist"));
             }
-            // These have no effect: templates are always copied row by row, and the default collation is "C".
-            "strategy" | "locale_provider" | "collation_version" | "tablespace" | "oid" => {}
+            // These have no effect: templates are always copied row by row, and indexes record their collation versions.
+            "strategy" | "collation_version" | "tablespace" | "oid" => {}
             _ => common_option(&option, &value, &mut options)?,
         }
     }
+    options.ascii_ctype = locale.ctype().map(|name| matches!(name, "C" | "POSIX"));
     Ok(DatabaseCommand::Create { name, template, owner, options })
 }
 

@@ -61,6 +61,7 @@ use self::parser::{Parsed, Parser};
 use crate::ast::{Expr, Statement};
 use crate::lexer::token::Pos;
 use crate::notice::Notice;
+use crate::utility::DatabaseLocale;
 
 /// The longest identifier, in bytes (PostgreSQL's NAMEDATALEN - 1).
 pub const NAME_BYTES_MAX: usize = 63;
@@ -105,6 +106,14 @@ pub fn parse_lock_mode(text: &str) -> Result<String, SqlError> {
     let mut parser = Parser::new(text)?;
     while parser.eat(';') {}
     statement::lock_table(&mut parser).map(|(_, keywords)| keywords.join(" "))
+}
+
+/// Returns the locale options of a CREATE DATABASE statement.
+pub(crate) fn database_locale(text: &str) -> Option<DatabaseLocale> {
+    let (mut parser, mut locale) = (Parser::new(text).ok()?, DatabaseLocale::default());
+    while parser.eat(';') {}
+    parser.are_words(&["create", "database"]).then(|| database::create_database(&mut parser, &mut locale).ok())??;
+    Some(locale)
 }
 
 /// Returns the start and the end of the expression whose operator is at this position in a list of statements.

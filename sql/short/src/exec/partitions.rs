@@ -132,6 +132,8 @@ impl PartitionAppendPlan {
             && (key.columns.len() == 1 || rest.is_empty())
             && link.parent == self.table.oid
             && !link.bound.is_default()
+            // The rows are ordered by the bytes of the column.
+            && !link.bound.is_collated()
     }
 }
 

@@ -11,7 +11,7 @@ use rustc_hash::FxHashMap;
 use crate::error::{SqlError, SqlState};
 
 /// Ends the tag of a C library locale. Like glibc, it compares spaces, punctuation and symbols only to break ties.
-const LIBC: &str = "-u-ka-shifted-ks-level4-kv-symbol-x-libc";
+pub(super) const LIBC: &str = "-u-ka-shifted-ks-level4-kv-symbol-x-libc";
 
 /// The number of locales above which a thread empties its cache.
 const LOADED_MAX: usize = 256;

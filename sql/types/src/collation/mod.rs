@@ -8,9 +8,12 @@
 //! ```
 //! The value breaks ties, so two keys are equal only if their values are. Equality, hashing and uniqueness therefore
 //! need no sort keys. Under a *nondeterministic* collation they do, and the key ends before the value.
+//!
+//! Arrays, rows and `jsonb` values also sort by the strings in them. The `nested` module computes the keys of the last two.
 
 mod ctype;
 mod locale;
+mod nested;
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -19,6 +22,8 @@ use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine};
 use cairn_base::key::{KeyOrder, KeyWriter};
 use sha2::{Digest, Sha256};
 
+#[doc(hidden)]
+pub use ctype::has_own_case_rules;
 pub use ctype::{IN_LOCALE, depends_on_locale};
 pub use locale::{from_icu_name, from_libc_name, is_byte_order};
 
@@ -41,15 +46,19 @@ pub const NONDETERMINISTIC: char = '~';
 #[doc(hidden)]
 pub const DIGEST: &str = "#sha256";
 
+/// Ends the locale of each field, where a row's fields differ in theirs. An empty one means byte order.
+#[doc(hidden)]
+pub const FIELD_END: char = ';';
+
 /// Ends ICU's part of a key, and sorts before each character of that part.
 const SEPARATOR: char = '\u{1}';
 
 const VALUE_AND_LOCALE: &[TypeId] = &[TypeId::ANY, TypeId::TEXT];
 
-/// `(value, locale)`: the sort key of a string, or an array of the keys of an array's elements.
+/// `(value, locale)`: the sort key of a string, a row or a `jsonb` value, or an array of the keys of an array's elements.
 pub static SORT_KEY: Function = Row::new(0, "sort_key", VALUE_AND_LOCALE, TypeId::ANYELEMENT, typed(call::<false>)).0;
 
-/// Like [`SORT_KEY`], but retains the padding of `char(n)` and the case of `citext`, for [`KEY_VALUE`].
+/// Like [`SORT_KEY`], but retains all that [`KEY_VALUE`] needs, such as the padding of `char(n)` and the case of `citext`.
 pub static LOSSLESS_SORT_KEY: Function =
     Row::new(0, "lossless_sort_key", VALUE_AND_LOCALE, TypeId::ANYELEMENT, typed(call::<true>)).0;
 
@@ -65,6 +74,14 @@ pub static KEY_VALUE: Function =
 /// Returns whether a function on strings orders them itself, and so supports only byte order.
 pub fn compares_strings(function: &Function) -> bool {
     ["cmp", "_larger", "_smaller", "width_bucket"].iter().any(|suffix| function.name.ends_with(suffix))
+        && !function.name.ends_with("pattern_cmp")
+}
+
+/// Returns the type of the sort keys of a type.
+#[doc(hidden)]
+pub fn key_type(value: TypeId) -> TypeId {
+    let key = if value.element().unwrap_or(value).is_record() { TypeId::RECORD } else { TypeId::TEXT };
+    value.element().and(key.array()).unwrap_or(key)
 }
 
 /// Evaluates [`SORT_KEY`] for a value of type `ty`.
@@ -86,24 +103,58 @@ fn encode(value: &Datum, ty: TypeId, locale: &str, lossless: bool) -> Result<Dat
     if locale == DIGEST {
         return digest(value, ty);
     }
-    let breaks_ties = lossless || !locale.starts_with(NONDETERMINISTIC);
-    let (locale, ty) = (locale::load(locale.trim_start_matches(NONDETERMINISTIC))?, ty.element().unwrap_or(ty));
-    Ok(map_strings(value, TypeId::TEXT, &|text| {
+    if locale.ends_with(FIELD_END) {
+        return nested::key_by_fields(value, locale, lossless);
+    }
+    let rules = locale::load(locale.trim_start_matches(NONDETERMINISTIC))?;
+    let keys = Keys { rules: &rules, lossless, breaks_ties: lossless || !locale.starts_with(NONDETERMINISTIC) };
+    keys.of(value, ty)
+}
+
+/// Computes the sort keys of one locale.
+#[derive(Clone, Copy)]
+struct Keys<'a> {
+    rules: &'a locale::Rules,
+    lossless: bool,
+    breaks_ties: bool,
+}
+
+impl Keys<'_> {
+    fn of(self, value: &Datum, ty: TypeId) -> Result<Datum, SqlError> {
+        match value {
+            Datum::Text(json) if ty == TypeId::JSONB => self.of_jsonb(json).map(Datum::text),
+            Datum::Text(text) => Ok(Datum::text(self.of_string(text, ty))),
+            Datum::Record(row) => self.of_row(row),
+            Datum::Array(array) => {
+                let element = ty.element().unwrap_or(array.element);
+                let elements = array.elements.iter().map(|value| self.of(value, element)).collect::<Result<_, _>>()?;
+                let dimensions = array.dimensions.clone();
+                Ok(Datum::Array(Arc::new(Array { element: key_type(element), dimensions, elements })))
+            }
+            other => Ok(other.clone()),
+        }
+    }
+
+    fn of_string(self, text: &str, ty: TypeId) -> String {
         let compared: Cow<'_, str> = match ty {
             TypeId::BPCHAR => unpadded(text).into(),
             TypeId::CITEXT => lower(text).into(),
             _ => text.into(),
         };
         let mut weights: Vec<u8> = Vec::with_capacity(2 * text.len() + 8);
-        let Ok(()) = locale.collator.write_sort_key_to(&compared, &mut weights);
-        let mut key = String::with_capacity(2 * weights.len() + text.len());
-        key.extend(weights.iter().filter_map(|byte| char::from_u32(u32::from(*byte) + 2)));
-        key.push(SEPARATOR);
-        if breaks_ties {
-            key.push_str(if lossless { text } else { &compared });
-        }
-        Datum::text(key)
-    }))
+        let Ok(()) = self.rules.collator.write_sort_key_to(&compared, &mut weights);
+        let tie = if self.lossless { text } else { &compared };
+        key_text(&weights, if self.breaks_ties { tie } else { "" })
+    }
+}
+
+/// Returns text that sorts by `weights` and then by `value`.
+fn key_text(weights: &[u8], value: &str) -> String {
+    let mut key = String::with_capacity(2 * weights.len() + value.len());
+    key.extend(weights.iter().filter_map(|byte| char::from_u32(u32::from(*byte) + 2)));
+    key.push(SEPARATOR);
+    key.push_str(value);
+    key
 }
 
 /// Returns the digest of a value, or an array of the digests of an array's elements.
@@ -125,16 +176,16 @@ fn digest(value: &Datum, ty: TypeId) -> Result<Datum, SqlError> {
 
 fn key_value(_: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError> {
     let [key, Datum::Oid(ty)] = args else { return Err(SqlError::internal("invalid arguments to sort_key_value")) };
-    let element = TypeId(*ty).element().unwrap_or(TypeId::TEXT);
-    Ok(map_strings(key, element, &|key| Datum::text(key.split_once(SEPARATOR).map_or(key, |(_, value)| value))))
+    Ok(value_of(key, TypeId(*ty)))
 }
 
-/// Converts a string, or each string of an array. The new array's elements have the type `element`.
-fn map_strings(value: &Datum, element: TypeId, convert: &dyn Fn(&str) -> Datum) -> Datum {
-    match value {
-        Datum::Text(text) => convert(text),
+fn value_of(key: &Datum, ty: TypeId) -> Datum {
+    match key {
+        Datum::Text(key) => Datum::text(key.split_once(SEPARATOR).map_or(&**key, |(_, value)| value)),
+        Datum::Record(key) => key.last().cloned().unwrap_or(Datum::Null),
         Datum::Array(array) => {
-            let elements = array.elements.iter().map(|value| map_strings(value, element, convert)).collect();
+            let element = ty.element().unwrap_or(TypeId::TEXT);
+            let elements = array.elements.iter().map(|key| value_of(key, element)).collect();
             Datum::Array(Arc::new(Array { element, dimensions: array.dimensions.clone(), elements }))
         }
         other => other.clone(),

@@ -227,6 +227,31 @@ pub fn sort_key(text: &str, out: &mut Vec<u8>) -> Result<(), SqlError> {
     append_key(&parse(text)?, true, out)
 }
 
+/// Like [`sort_key`], where strings and object keys sort by the results of `string_key`.
+pub(crate) fn collated_sort_key(
+    text: &str,
+    string_key: &dyn Fn(&str) -> String,
+    out: &mut Vec<u8>,
+) -> Result<(), SqlError> {
+    let mut value = parse(text)?;
+    // The members keep the order of their own keys, as in PostgreSQL.
+    let mut pending = vec![&mut value];
+    while let Some(value) = pending.pop() {
+        match value {
+            Value::String(string) => *string = string_key(string).into(),
+            Value::Array(elements) => pending.extend(elements),
+            Value::Object(members) => {
+                for (key, member) in members {
+                    *key = string_key(key).into();
+                    pending.push(member);
+                }
+            }
+            _ => {}
+        }
+    }
+    append_key(&value, true, out)
+}
+
 fn append_key(value: &Value<'_>, top: bool, out: &mut Vec<u8>) -> Result<(), SqlError> {
     out.push(rank(value, top));
     let text = |text: &str, out: &mut Vec<u8>| KeyWriter::new(out).put_bytes(text.as_bytes(), KeyOrder::ASC);

@@ -18,6 +18,7 @@ use super::object::{
 use super::{Checked, ignore_not_found, require_privilege};
 use crate::bind::Binder;
 use crate::bind::access::{check_access, check_execute, check_schema, check_type_usage, insufficient_privilege};
+use crate::bind::ddl::collation::names_default_collation;
 use crate::bind::ddl::columns::serial_type;
 use crate::bind::ddl::create_table::relation_creation_schema;
 use crate::bind::ddl::grant::resolve_role;
@@ -198,6 +199,16 @@ pub(super) fn authorize_ddl(binder: &mut Binder<'_>, ddl: &Ddl) -> Checked {
         Ddl::LargeObjectOwner(..) => Ok(()),
         Ddl::Object(statement) => authorize_object(binder, statement),
         Ddl::Type(statement) => authorize_type(binder, statement),
+        Ddl::Collation(CollationStatement::Create { name, .. }) if names_default_collation(name) => {
+            // A default collation never changes, so repeating its definition needs no privilege.
+            match binder.catalog.default_collation().is_some() || owns_database(binder) {
+                true => Ok(()),
+                false => {
+                    let message = format!("must be owner of database {}", binder.settings.database);
+                    Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
+                }
+            }
+        }
         Ddl::Collation(CollationStatement::Create { name, .. }) => require_create(binder, name, false),
         Ddl::Collation(CollationStatement::Alter { name, action }) => {
             let change = match action {

@@ -37,6 +37,9 @@ struct CollationOptions<'s> {
 
 pub(super) fn bind_collation_statement(binder: &mut Binder<'_>, syntax: &CollationStatement) -> Result<Ddl, SqlError> {
     match syntax {
+        CollationStatement::Create { name, if_not_exists, options } if names_default_collation(name) => {
+            define_default_collation(binder, *if_not_exists, options)
+        }
         CollationStatement::Create { name, if_not_exists, options } => {
             create_collation(binder, name, *if_not_exists, options)
         }
@@ -68,6 +71,33 @@ fn create_collation(
         };
     }
     Ok(Ddl::Collation(CollationDdl::Put { collation, tag: CREATE }))
+}
+
+/// Returns whether a name is `pg_catalog."default"`.
+pub(crate) fn names_default_collation(name: &ObjectName) -> bool {
+    name.parts.iter().map(|part| &*part.text).eq(["pg_catalog", "default"])
+}
+
+fn define_default_collation(
+    binder: &mut Binder<'_>,
+    if_not_exists: bool,
+    options: &[CollationOption],
+) -> Result<Ddl, SqlError> {
+    let collation = collation_from_options(binder, options)?.into_default();
+    if collation.nondeterministic {
+        return Err(SqlError::new(INVALID, "the default collation must be deterministic"));
+    }
+    let skip = |state: SqlState, message: &str| {
+        Ok(Ddl::Nothing { notice: Notice::new(state, format!("{message}, skipping")), tag: CREATE })
+    };
+    if binder.catalog.collation(DEFAULT).is_some_and(|own| own.has_same_locale(&collation)) {
+        return skip(SqlState::DUPLICATE_OBJECT, "the default collation already has this locale");
+    }
+    match binder.catalog.check_default_definable() {
+        Ok(()) => Ok(Ddl::Collation(CollationDdl::Put { collation, tag: CREATE })),
+        Err(error) if if_not_exists => skip(error.state(), &error.fields().message),
+        Err(error) => Err(error),
+    }
 }
 
 /// Builds a collation from its options. The caller sets the name and schema.

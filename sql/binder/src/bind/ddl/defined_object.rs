@@ -393,14 +393,14 @@ pub(super) fn create_range(
 
 fn range_collation(binder: &mut Binder<'_>, subtype: TypeId, name: Option<&ObjectName>) -> Result<u32, SqlError> {
     let default = TypeInfo::of(subtype).map_or(0, |info| info.collation);
-    let Some(name) = name else { return Ok(default) };
-    if default == 0 {
+    if default == 0 && name.is_some() {
         let message = "range collation specified but subtype does not support collation";
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
     }
-    let oid = resolve_collation(binder, &name.parts).map_err(strip)?;
-    if binder.catalog.has_locale(oid) || Oid(oid) >= Oid::FIRST_USER {
-        return Err(SqlError::unsupported("a range type with a linguistic or user-defined collation"));
+    let oid = name.map_or(Ok(default), |name| resolve_collation(binder, &name.parts)).map_err(strip)?;
+    if binder.catalog.sort_locale(oid).is_some() || Oid(oid) >= Oid::FIRST_USER {
+        let error = SqlError::unsupported("a range type with a linguistic or user-defined collation");
+        return Err(error.hint("Specify COLLATION = \"C\"."));
     }
     Ok(oid)
 }

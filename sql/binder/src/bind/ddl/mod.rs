@@ -10,7 +10,7 @@ mod alter_object;
 mod alter_state;
 mod alter_table;
 mod choose_name;
-mod collation;
+pub(super) mod collation;
 mod column_options;
 pub(super) mod columns;
 mod comment;

@@ -213,11 +213,6 @@ fn bind_key_column(
     if column.class.is_some_and(|class| class.name == "record_image_ops") {
         return Err(SqlError::unsupported("record_image_ops in a partition key"));
     }
-    // Another ICU version could move rows across the bounds.
-    if strategy == Strategy::Range && binder.catalog.sort_locale(binder.catalog.key_collation(table, &column)).is_some()
-    {
-        return Err(SqlError::unsupported("range partitioning by a value with a linguistic collation"));
-    }
     let ty = column.ty(table).id;
     if strategy == Strategy::Hash && !has_partition_hash(ty) {
         return Err(SqlError::unsupported(format!("hash partitioning by a value of type {}", type_name(ty))));

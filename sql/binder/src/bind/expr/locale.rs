@@ -9,18 +9,23 @@
 
 use std::sync::Arc;
 
-use cairn_sql_types::collation::{compares_strings, depends_on_locale};
+use cairn_sql_catalog::collation::{C, DEFAULT};
+use cairn_sql_types::collation::{compares_strings, depends_on_locale, has_own_case_rules};
 use cairn_sql_types::comparison::Comparison;
 use cairn_sql_types::kernel::{Aggregate, Function};
+use cairn_sql_types::ty::Collated;
 use cairn_sql_types::{SqlError, Type, TypeId, aggregates, operators, resolve};
 
-use super::collation::{CollationState, common_collation, expr_collation, indeterminate_collation, is_collatable};
-use crate::bind::{Binder, scalar_fields};
+use super::collation::{CollationState, common_collation, indeterminate_collation, is_collatable};
+use super::field_names::without_field_names;
+use super::nested_locale::nested_locale;
+use crate::bind::Binder;
 use crate::tree::Expr;
 
 /// Returns the locale that sorts these operands, or `None` for byte order.
 pub(crate) fn sort_locale(binder: &Binder<'_>, operands: &[Expr]) -> Result<Option<Arc<str>>, SqlError> {
     match common_collation(operands) {
+        CollationState::None => nested_locale(binder, operands),
         CollationState::Conflict(one, two, _) if [one, two].iter().any(|oid| binder.catalog.has_locale(*oid)) => {
             Err(indeterminate_collation("string comparison"))
         }
@@ -33,43 +38,37 @@ pub(crate) fn linguistic_collation(binder: &Binder<'_>, operands: &[Expr]) -> Op
     common_collation(operands).oid().filter(|oid| binder.catalog.has_locale(*oid))
 }
 
+/// Returns the collation of these operands, if a routine must be told of it.
+pub(crate) fn overriding_collation(binder: &Binder<'_>, operands: &[Expr]) -> Option<u32> {
+    common_collation(operands).oid().filter(|oid| binder.catalog.overrides_default(*oid))
+}
+
+/// Gives an expression of type `name` the collation "C", unless it inherits one from an operand.
+pub(super) fn with_name_collation(binder: &Binder<'_>, mut value: Expr) -> Expr {
+    let (collation, mut inherits) = (binder.catalog.with_name_collation(value.ty()).said.collation, false);
+    if collation != value.ty().said.collation {
+        value.for_each_child(&mut |child| inherits |= is_collatable(child.ty().id));
+        if let Some(annotations) = value.annotations_mut().filter(|_| !inherits) {
+            annotations.collation = collation;
+        }
+    }
+    value
+}
+
 /// Returns the expression by which a value sorts, or `None` if that is the value itself.
 pub(crate) fn sort_key(binder: &Binder<'_>, value: &Expr) -> Result<Option<Expr>, SqlError> {
-    if let Expr::Row(fields, _) = super::field_names::without_field_names(value)
-        && has_collated_field(binder, value)
-    {
-        let keys = fields.iter().map(|field| sort_operand(binder, field.clone())).collect::<Result<_, _>>()?;
-        return Ok(Some(Expr::Row(keys, TypeId::RECORD.into())));
+    match (sort_locale(binder, std::slice::from_ref(value)), without_field_names(value)) {
+        (Err(_), Expr::Row(fields, _)) => {
+            let keys = fields.iter().map(|field| sort_operand(binder, field.clone())).collect::<Result<_, _>>()?;
+            Ok(Some(Expr::Row(keys, Type::plain(TypeId::RECORD).collated(Collated::Implicit(C)))))
+        }
+        (locale, _) => Ok(locale?.map(|locale| value.clone().sort_key(&locale))),
     }
-    reject_collated_rows(binder, std::slice::from_ref(value))?;
-    Ok(sort_locale(binder, std::slice::from_ref(value))?.map(|locale| value.clone().sort_key(&locale)))
 }
 
 /// Returns the expression by which a value sorts.
 pub(super) fn sort_operand(binder: &Binder<'_>, value: Expr) -> Result<Expr, SqlError> {
     Ok(sort_key(binder, &value)?.unwrap_or(value))
-}
-
-/// Returns whether a value is a row, or an array of rows, with a field that does not sort by bytes.
-fn has_collated_field(binder: &Binder<'_>, value: &Expr) -> bool {
-    let ty = value.ty().id.element().map_or(value.ty(), Type::plain);
-    let is_collated = |field: &Expr| {
-        let locale = expr_collation(field).oid().and_then(|oid| binder.catalog.sort_locale(oid));
-        locale.is_some() || has_collated_field(binder, field)
-    };
-    match value {
-        _ if !ty.id.is_record() => false,
-        Expr::Row(fields, _) => fields.iter().any(is_collated),
-        _ => scalar_fields(binder, ty).into_iter().any(|field| is_collated(&Expr::Element(field))),
-    }
-}
-
-fn reject_collated_rows(binder: &Binder<'_>, values: &[Expr]) -> Result<(), SqlError> {
-    match values.iter().any(|value| has_collated_field(binder, value)) {
-        true => Err(SqlError::unsupported("ordering composite values that have a field with a linguistic collation")
-            .hint("Compare or sort the fields instead.")),
-        false => Ok(()),
-    }
 }
 
 /// Builds a call of a function or an operator under its arguments' locale. Returns `None` if that has no effect.
@@ -79,7 +78,9 @@ pub(super) fn localized_call(
     args: &[Expr],
     ty: Type,
 ) -> Result<Option<Expr>, SqlError> {
-    let can_be_collated = |id: TypeId| is_collatable(id) || id.element().unwrap_or(id).is_record();
+    let is_collated_json = |id: TypeId| id == TypeId::JSONB && binder.catalog.default_collation().is_some();
+    let has_strings = |id: TypeId| id.is_record() || is_collated_json(id);
+    let can_be_collated = |id: TypeId| is_collatable(id) || has_strings(id.element().unwrap_or(id));
     if !args.first().is_some_and(|first| can_be_collated(first.ty().id)) {
         return Ok(None);
     }
@@ -93,21 +94,40 @@ pub(super) fn localized_call(
         return Ok(Some(call));
     }
     if let Some(symbol) = ordering_symbol(function) {
-        reject_collated_rows(binder, args)?;
         let Some(locale) = sort_locale(binder, args)? else { return Ok(None) };
         let args: Vec<Expr> = args.iter().map(|arg| arg.clone().sort_key(&locale)).collect();
         let function = resolve::operator(symbol, Some(args[0].ty().id), args[0].ty().id)?.operator.function;
         return Ok(Some(Expr::Call { function, args, ty }));
     }
+    if compares_strings(function) {
+        return comparison_of_keys(binder, function, args, ty);
+    }
     let Some(collation) = linguistic_collation(binder, args).and_then(|oid| binder.catalog.collation(oid)) else {
         return Ok(None);
     };
-    if compares_strings(function) {
-        return Err(SqlError::unsupported(format!("function {} with collation \"{}\"", function.name, collation.name)));
-    }
     let ascii_ctype = binder.context.settings.ascii_ctype;
-    let locale = collation.ctype_locale().filter(|locale| depends_on_locale(function, locale, ascii_ctype));
+    // The plain function is faster, and usually has the rules of the default collation.
+    let is_needed = |locale: &Arc<str>| collation.oid != DEFAULT || ascii_ctype || has_own_case_rules(locale);
+    let locale = collation.ctype_locale().filter(|own| is_needed(own) && depends_on_locale(function, own, ascii_ctype));
     Ok(locale.map(|locale| Expr::call_in_locale(function, args.to_vec(), ty, &locale)))
+}
+
+/// Builds a call of a function such as `bttextcmp` on sort keys. Returns `None` for byte order.
+fn comparison_of_keys(
+    binder: &Binder<'_>,
+    function: &'static Function,
+    args: &[Expr],
+    ty: Type,
+) -> Result<Option<Expr>, SqlError> {
+    let mut keys = args.to_vec();
+    let Some(key_type) = replace_with_sort_keys(binder, &mut keys)? else { return Ok(None) };
+    if args.iter().any(|arg| arg.ty().id.element().unwrap_or(arg.ty().id) != TypeId::TEXT) {
+        return Err(SqlError::unsupported(format!("function {} with a linguistic collation", function.name)));
+    }
+    Ok(Some(match is_collatable(ty.id) {
+        true => Expr::Call { function, args: keys, ty: key_type }.key_value(ty),
+        false => Expr::Call { function, args: keys, ty },
+    }))
 }
 
 /// Returns the symbol of the ordering operator that a function implements.
@@ -122,7 +142,6 @@ fn ordering_symbol(function: &'static Function) -> Option<&'static str> {
 /// Replaces the candidates of GREATEST, LEAST, `min` or `max` with their sort keys if they have a locale. Returns the
 /// type of the keys in that case.
 pub(super) fn replace_with_sort_keys(binder: &Binder<'_>, args: &mut Vec<Expr>) -> Result<Option<Type>, SqlError> {
-    reject_collated_rows(binder, args)?;
     let Some(locale) = sort_locale(binder, args)? else { return Ok(None) };
     *args = args.drain(..).map(|arg| arg.lossless_sort_key(&locale)).collect();
     Ok(args.first().map(Expr::ty))

@@ -19,6 +19,7 @@ mod json_casts;
 pub(super) mod literal;
 pub(super) mod locale;
 mod named_args;
+mod nested_locale;
 pub(crate) mod nondeterministic;
 pub(super) mod once;
 pub(super) mod operator;
@@ -74,7 +75,10 @@ const ROW_DEPTH_MAX: usize = 20;
 /// Binds an expression. An untyped literal keeps the type `unknown`.
 pub(super) fn bind_expr(binder: &mut Binder<'_>, syntax: &ast::Expr) -> Result<LocatedExpr, SqlError> {
     binder.stack.check()?;
-    let expr = bind_expr_kind(binder, syntax)?;
+    let mut expr = bind_expr_kind(binder, syntax)?;
+    if binder.catalog.default_collation().is_some() {
+        expr = locale::with_name_collation(binder, expr);
+    }
     Ok(LocatedExpr { expr, pos: leftmost_pos(syntax) })
 }
 

@@ -349,7 +349,7 @@ fn bind_system_item(
     let columns = columns
         .map(|(index, (name, ty))| ScopeColumn {
             name: Arc::from(*name),
-            expr: Expr::Column(rel, index, Type::plain(*ty)),
+            expr: Expr::Column(rel, index, binder.catalog.system_column_type(relation, *ty)),
             source: Some((relation.oid, index as i16 + 1)),
         })
         .collect();

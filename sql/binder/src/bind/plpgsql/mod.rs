@@ -172,7 +172,8 @@ impl<'a> BodyBinder<'a> {
             columns = bound.columns.unwrap_or_default();
         }
         let collation = |ty: Type| {
-            self.catalog.collation_text(ty.said.collation.oid().filter(|oid| self.catalog.has_locale(*oid))?, &[])
+            self.catalog
+                .collation_text(ty.said.collation.oid().filter(|oid| self.catalog.overrides_default(*oid))?, &[])
         };
         let ((text, used), types) = (variables.as_collated_parameters(text, &collation), variables.types());
         let (inputs, types) = used.into_iter().map(|at| (inputs[at], types[at])).unzip();

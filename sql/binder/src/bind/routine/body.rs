@@ -3,7 +3,7 @@
 //! The session prepares each statement of a routine like any other text, so the plan cache and revalidation apply to
 //! it. A comment before the statement names the routine ([`routine_statement_text`]). The routine's input parameters
 //! are then the statement's parameters, and a name that matches no column refers to one of them. A second comment names
-//! the arguments' collation if it has a locale.
+//! the arguments' collation if it differs from the default.
 
 use std::sync::Arc;
 

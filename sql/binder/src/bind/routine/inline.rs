@@ -153,11 +153,8 @@ fn is_domain_check(expr: &Expr) -> bool {
 /// Gives the result of an inlined body the collation that the result of a call would have, unless its domain has one.
 fn with_result_collation(binder: &Binder<'_>, value: Expr, collation: CollationState) -> Expr {
     let ty = value.ty();
-    let has_locale = |state: CollationState| state.oid().is_some_and(|oid| binder.catalog.has_locale(oid));
-    match is_collatable(ty.id)
-        && ty.said.domain.is_none()
-        && (has_locale(collation) || has_locale(expr_collation(&value)))
-    {
+    let matters = |state: CollationState| state.oid().is_some_and(|oid| binder.catalog.overrides_default(oid));
+    match is_collatable(ty.id) && ty.said.domain.is_none() && (matters(collation) || matters(expr_collation(&value))) {
         true => with_collation(value, collation.note(ty).said.collation),
         false => value,
     }

@@ -17,7 +17,7 @@ use crate::bind::expr::bind_expr;
 use crate::bind::expr::call::{is_builtin_in_schema, is_plain_builtin_call, reject_aggregate_syntax};
 use crate::bind::expr::coerce::{LocatedExpr, coerce_implicit, try_coerce};
 use crate::bind::expr::extensions::{is_installed, resolve_function};
-use crate::bind::expr::locale::linguistic_collation;
+use crate::bind::expr::locale::overriding_collation;
 use crate::bind::expr::user_types::add_domain_check;
 use crate::bind::namespace::find_schema;
 use crate::bind::types::base_type;
@@ -366,7 +366,7 @@ pub(super) fn arrange_arguments(
     }
     let outputs = routine.parameters.iter().enumerate().filter(|(_, parameter)| parameter.is_output());
     let outputs = outputs.map(|(at, _)| overload.places.iter().position(|place| *place == at)).collect();
-    let routine = match linguistic_collation(binder, &args) {
+    let routine = match overriding_collation(binder, &args) {
         None => resolved,
         input_collation => Arc::new(Routine { input_collation, ..Routine::clone(&resolved) }),
     };
