@@ -1,67 +1,55 @@
-//! Carries over the source's default collation. Cairn's default is always byte order, so each column that relies on the
-//! default gets a COLLATE clause.
+//! Carries over the source's default collation.
 
-use std::collections::HashSet;
+use cairn_client::{Result, quote_literal};
 
-use cairn_client::scanner::tokens;
-use cairn_client::{Result, quote_identifier};
+use crate::Link;
+use crate::database::Database;
 
-use crate::database::{Database, relations};
-
-/// A linguistic default collation.
-pub(crate) struct DefaultCollation {
-    /// Its quoted name in Cairn.
-    pub(crate) name: String,
-    /// The quoted names of tables and columns.
-    columns: HashSet<[String; 2]>,
+/// Returns the options of CREATE COLLATION for a database's default collation, or `None` if it sorts by bytes.
+fn default_collation(database: &mut Database) -> Result<Option<String>> {
+    // PostgreSQL 17 renamed a column.
+    let query = "SELECT coalesce(d ->> 'datlocprovider', 'c'), d ->> 'datcollate', d ->> 'datctype',
+            coalesce(d ->> 'datlocale', d ->> 'daticulocale')
+        FROM pg_database, to_jsonb(pg_database) d WHERE datname = current_database()";
+    let [provider, collate, ctype, icu] = database.rows::<4>(query, &[])?.pop().unwrap_or_default();
+    // The encoding is always UTF8 here, and a modifier such as `@euro` does not change the order.
+    let libc = |name: &str| match name.split(['.', '@']).next().unwrap_or_default() {
+        "C" | "POSIX" => None,
+        locale => Some(quote_literal(&format!("{locale}.UTF-8"))),
+    };
+    Ok(match provider.as_str() {
+        "i" => Some(format!("provider = icu, locale = {}", quote_literal(&icu))),
+        "b" => None,
+        _ => libc(&collate).map(|collate| {
+            format!("lc_collate = {collate}, lc_ctype = {}", libc(&ctype).unwrap_or_else(|| "'C'".to_owned()))
+        }),
+    })
 }
 
-impl DefaultCollation {
-    /// Returns `None` if the source sorts by bytes.
-    pub(crate) fn of(source: &mut Database) -> Result<Option<Self>> {
-        // PostgreSQL 17 renamed a column.
-        let query =
-            "SELECT datlocprovider, datcollate, coalesce(to_jsonb(d) ->> 'datlocale', to_jsonb(d) ->> 'daticulocale')
-            FROM pg_database d WHERE datname = current_database()";
-        let [provider, libc, icu] = source.rows::<3>(query, &[])?.pop().unwrap_or_default();
-        let name = match (provider.as_str(), libc.split(['.', '@']).next().unwrap_or_default()) {
-            ("i", _) => format!("{}-x-icu", icu.split('.').next().unwrap_or_default().replace('_', "-")),
-            ("b", _) | (_, "C" | "POSIX") => return Ok(None),
-            (_, locale) => locale.to_owned(),
-        };
-        let query = format!(
-            "SELECT c.name, quote_ident(attname) FROM {} JOIN pg_attribute ON attrelid = c.oid
-            WHERE c.relkind IN ('r', 'p') AND attcollation = 100 AND NOT attisdropped",
-            relations()
-        );
-        Ok(Some(Self { name: quote_identifier(&name), columns: source.rows(&query, &[])?.into_iter().collect() }))
-    }
-
-    /// Adds the clause to the columns of a CREATE TABLE that pg_dump has written.
-    pub(crate) fn add_to(&self, statement: &mut String) {
-        const START: &str = "CREATE TABLE ";
-        let Some(rest) = statement.strip_prefix(START) else { return };
-        let (mut table, mut column, mut depth, mut ends) = ("", None::<&str>, 0, Vec::<usize>::new());
-        for (_, at, text) in tokens(rest) {
-            if depth == 1 {
-                let name = *column.get_or_insert(text);
-                if matches!(text, "," | ")") {
-                    ends.extend(
-                        self.columns.contains(&[table.to_owned(), name.to_owned()]).then_some(START.len() + at),
-                    );
-                    column = None;
-                }
-            }
-            match text {
-                "(" if depth == 0 => (table, depth) = (rest[..at].trim_end(), 1),
-                "(" | "[" => depth += 1,
-                ")" if depth == 1 => break,
-                ")" | "]" => depth -= 1,
-                _ => {}
-            }
+impl Link {
+    /// Returns the statement that gives the target the source's default collation. Warns if it must keep its own.
+    pub(crate) fn carry_default_collation(&mut self, is_target_empty: bool) -> Result<Option<String>> {
+        let (wanted, present) = (default_collation(&mut self.source)?, default_collation(&mut self.target)?);
+        let rules = "SELECT d ->> 'daticurules' FROM pg_database, to_jsonb(pg_database) d
+            WHERE datname = current_database() AND d ->> 'daticurules' <> ''";
+        for rules in self.source.column(rules, &[])? {
+            self.print(format!("warning: the ICU rules of the default collation are left out: {rules}"));
         }
-        for end in ends.into_iter().rev() {
-            statement.insert_str(end, &format!(" COLLATE pg_catalog.{}", self.name));
+        match (wanted, present) {
+            (Some(options), None) if is_target_empty => {
+                self.print(format!("{} gets the source's default collation ({options}).", self.target));
+                return Ok(Some(format!("CREATE COLLATION pg_catalog.\"default\" ({options})")));
+            }
+            (wanted, present) if wanted != present => {
+                let [wanted, present] = [wanted, present].map(|own| own.unwrap_or_else(|| "locale = 'C'".to_owned()));
+                self.print(format!(
+                    "warning: text will sort differently: the default collation is ({wanted}) on {}, but ({present}) on \
+                     {}. To keep the order, move into a new database without a locale.",
+                    self.source, self.target
+                ));
+            }
+            _ => {}
         }
+        Ok(None)
     }
 }

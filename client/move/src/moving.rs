@@ -9,7 +9,6 @@ use std::process::{Command, Stdio};
 use cairn_client::{Connection, Error, Result, format_conninfo, quote_literal};
 use cairn_subscriber::sql;
 
-use crate::collation::DefaultCollation;
 use crate::database::Database;
 use crate::inventory::holds_data;
 use crate::roles::Globals;
@@ -95,13 +94,10 @@ impl Link {
         self.warn_of_unvalidated_domains()?;
         let mut globals = self.read_globals()?;
         globals.settings = [self.server_defaults()?, globals.settings].concat();
-        let (present, mut schema) = (self.target.tables()?, Vec::new());
+        let present = self.target.tables()?;
+        let mut schema = Vec::from_iter(self.carry_default_collation(present.is_empty())?);
         if present.is_empty() {
-            schema = dump_schema(&self.source, pg_dump)?;
-            if let Some(collation) = DefaultCollation::of(&mut self.source)? {
-                self.print(format!("Text columns get COLLATE {}, the source's default.", collation.name));
-                schema.iter_mut().for_each(|statement| collation.add_to(statement));
-            }
+            schema.extend(dump_schema(&self.source, pg_dump)?);
         } else {
             self.print(format!("{} already has tables, so the schema is not copied.", self.target));
             problems.extend(self.own_schema_problems(&present)?);

@@ -150,6 +150,15 @@ fn problems_schema_changes_and_differences_are_reported() {
         server.connect().ok("select spelling, count from word, total order by 1").text(),
         "Äpfel,3;birne,3;Zoo,3"
     );
+    for query in [
+        "select doc ->> 0 from unnest(array[jsonb_build_array('Zoo'), jsonb_build_array('apple')]) doc order by 1",
+        "with recursive r (n, path) as (select 0, ''::text union all select n + 1, path || spelling from r, word where n < 1)
+            select path from r order by 1",
+        "select attname, attcollation from pg_attribute where attrelid = 'word'::regclass and attnum > 0 order by 1",
+        "select datlocprovider, daticulocale from pg_database where datname = current_database()",
+    ] {
+        assert_eq!(server.connect().ok(query).text(), source.ok(query).text(), "{query}");
+    }
     assert_eq!(server.connect().ok("show transaction_isolation").text(), "read committed");
     assert_eq!(
         server.connect().ok("select rolconfig[1] from pg_roles where rolname = 'app'").text(),
