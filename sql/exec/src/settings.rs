@@ -29,6 +29,7 @@ use std::sync::Arc;
 
 use cairn_sql_analytics::Parallel;
 use cairn_sql_binder::utility::IsolationLevel;
+use cairn_sql_catalog::collation::locale_names;
 use cairn_sql_catalog::name_list::names;
 use cairn_sql_types::encoding::Encoding;
 use cairn_sql_types::kernel::EvalSettings;
@@ -232,7 +233,7 @@ impl Settings {
 
     /// Applies the locale of the session's database.
     pub(crate) fn use_locale(&mut self, catalog: &cairn_sql_catalog::Catalog) {
-        let [collate, ctype] = catalog.locale_names();
+        let [collate, ctype] = locale_names(catalog);
         self.decoded.eval.ascii_ctype = catalog.home.ascii_ctype;
         self.set_internal("lc_ctype", ctype);
         if catalog.default_collation().is_some() {

@@ -43,13 +43,6 @@ impl Catalog {
         key.collation.or_else(of_column).unwrap_or_else(|| key.own_collation(table))
     }
 
-    /// Returns the locale that sorts an index or partition key, or `None` for byte order.
-    #[doc(hidden)]
-    pub fn key_locale(&self, table: &Table, key: &IndexColumn) -> Option<Arc<str>> {
-        let is_bytewise = key.class.is_some_and(|class| class.name.ends_with("_pattern_ops"));
-        self.sort_locale(self.key_collation(table, key)).filter(|_| key.own_collation(table) != 0 && !is_bytewise)
-    }
-
     /// Returns the sort keys that an index gets when it is built.
     pub fn sort_keys_for(&self, table: &Table, index: &Index) -> Option<SortKeys> {
         if !index.method.has_entries() || index.is_exclusion() {
@@ -57,7 +50,7 @@ impl Catalog {
         }
         let is_for_order = index.method == Method::Btree && !index.unique;
         let locale = |key: &IndexColumn| {
-            self.key_locale(table, key).filter(|locale| {
+            key_locale(self, table, key).filter(|locale| {
                 is_for_order || locale.starts_with(NONDETERMINISTIC) && key.ty(table).id != TypeId::CITEXT
             })
         };
@@ -67,6 +60,12 @@ impl Catalog {
         }
         locales.iter().any(Option::is_some).then(|| SortKeys { version: VERSION.into(), locales })
     }
+}
+
+/// Returns the locale that sorts an index or partition key, or `None` for byte order.
+pub fn key_locale(catalog: &Catalog, table: &Table, key: &IndexColumn) -> Option<Arc<str>> {
+    let is_bytewise = key.class.is_some_and(|class| class.name.ends_with("_pattern_ops"));
+    catalog.sort_locale(catalog.key_collation(table, key)).filter(|_| key.own_collation(table) != 0 && !is_bytewise)
 }
 
 /// Fails with 0A000 if a distribution key starts with `jsonb` under a default collation. The rebalancer reads rows in

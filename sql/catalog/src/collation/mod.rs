@@ -5,25 +5,29 @@
 //! written at most once, before the database has tables.
 
 mod built_in;
+mod default;
 mod index;
 
 use std::sync::Arc;
 
 use cairn_sql_types::collation::{NONDETERMINISTIC, from_icu_name, from_libc_name, is_byte_order};
 use cairn_sql_types::functions::quote_ident;
-use cairn_sql_types::info::TypeInfo;
 use cairn_sql_types::ty::Collated;
 use cairn_sql_types::user::MARK;
-use cairn_sql_types::{SqlError, SqlState, Type, TypeId};
+use cairn_sql_types::{Type, TypeId};
 use serde::{Deserialize, Serialize};
 
+#[doc(hidden)]
+pub use self::default::{
+    check_default_definable, locale_names, overrides_default, system_column_type, with_name_collation,
+};
 pub use self::index::SortKeys;
 #[doc(hidden)]
-pub use self::index::{check_distribution_order, check_nondeterministic_keys};
+pub use self::index::{check_distribution_order, check_nondeterministic_keys, key_locale};
 use crate::comment::class;
 use crate::edit::Edit;
 use crate::error::CatalogError;
-use crate::schema::{Column, Oid, SystemRelation, Table};
+use crate::schema::{Column, Oid};
 use crate::snapshot::Catalog;
 use crate::spaces::Kind;
 use crate::stored;
@@ -131,41 +135,6 @@ impl Catalog {
         self.user_collations.iter().find(|collation| collation.oid == DEFAULT)
     }
 
-    /// Fails with 55000 if the database has a default collation, or anything that is stored in the default order.
-    #[doc(hidden)]
-    pub fn check_default_definable(&self) -> Result<(), SqlError> {
-        // The server's own tables have only indexes that stay valid in any order.
-        let is_users = |table: &&Arc<Table>| {
-            table.is_temporary() || self.schema_by_oid(table.schema).is_some_and(|own| !own.name.starts_with("pg_"))
-        };
-        let reason = if let Some(own) = self.default_collation() {
-            format!("already has the locale \"{}\"", own.locale_name())
-        } else if let Some(table) = self.tables().find(is_users) {
-            format!("has table \"{}\"", table.name)
-        } else if let Some(ty) = self.user_types().find(|ty| ty.id.is_range()) {
-            format!("has range type \"{}\"", ty.name)
-        } else {
-            return Ok(());
-        };
-        let message = format!("cannot set the default collation of a database that {reason}");
-        Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-            .hint("Create another database with LOCALE, and load a dump into it."))
-    }
-
-    /// Returns whether a collation can give other results than the default one.
-    #[doc(hidden)]
-    pub fn overrides_default(&self, collation: u32) -> bool {
-        collation != DEFAULT && (self.default_collation().is_some() || self.has_locale(collation))
-    }
-
-    /// Returns `datcollate` and `datctype`.
-    #[doc(hidden)]
-    pub fn locale_names(&self) -> [&str; 2] {
-        let default = self.default_collation().filter(|own| !own.collate.is_empty());
-        let ctype = default.filter(|own| !is_byte_order(&own.ctype)).map(|own| own.ctype.as_str());
-        [default.map_or("C", |own| &own.collate), ctype.unwrap_or(crate::shared::ctype_name(self.home.ascii_ctype))]
-    }
-
     /// Returns the collation with this OID.
     pub fn collation(&self, oid: u32) -> Option<&Arc<Collation>> {
         self.user_collations.iter().find(|collation| collation.oid == oid).or_else(|| built_in::by_oid(oid))
@@ -198,28 +167,7 @@ impl Catalog {
 
     /// Returns the type of a reference to a column.
     pub fn column_type(&self, column: &Column) -> Type {
-        self.with_name_collation(self.annotated_type(column.ty, column.domain, column.notes.collation))
-    }
-
-    /// Gives the type `name` its collation "C". That is needed only if the default collation differs.
-    #[doc(hidden)]
-    #[inline]
-    pub fn with_name_collation(&self, ty: Type) -> Type {
-        let is_default = matches!(ty.said.collation, Collated::Derived | Collated::Implicit(DEFAULT));
-        match self.default_collation().is_some() && is_default && ty.id.element().unwrap_or(ty.id) == TypeId::NAME {
-            true => ty.collated(Collated::Implicit(C)),
-            false => ty,
-        }
-    }
-
-    /// Returns the type of a reference to a column of a system relation. As in PostgreSQL, all text in the catalogs and
-    /// in `information_schema` has the collation "C".
-    #[doc(hidden)]
-    pub fn system_column_type(&self, relation: &SystemRelation, ty: TypeId) -> Type {
-        let is_bytewise = self.default_collation().is_some()
-            && (!relation.view || relation.schema != Oid::PG_CATALOG)
-            && TypeInfo::of(ty).is_some_and(|info| info.collation != 0);
-        if is_bytewise { Type::plain(ty).collated(Collated::Implicit(C)) } else { self.with_name_collation(ty.into()) }
+        with_name_collation(self, self.annotated_type(column.ty, column.domain, column.notes.collation))
     }
 
     /// Returns a collation's name for SQL text: quoted if necessary, and schema-qualified if it is not visible on this

@@ -55,7 +55,7 @@ fn databases(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
         let own =
             facts.databases.iter().map(|now| &*now.catalog).chain([catalog]).rfind(|own| own.home.database == oid);
         let plain = ["C", ctype_name(made.is_some_and(|made| made.ascii_ctype))];
-        let [collate, ctype] = own.map_or(plain, Catalog::locale_names);
+        let [collate, ctype] = own.map_or(plain, crate::collation::locale_names);
         let icu_locale = own.and_then(|own| own.default_collation()?.icu_locale.as_deref());
         Row::of(&PG_DATABASE)
             .set("oid", oid)

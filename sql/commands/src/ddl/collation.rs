@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cairn_sql_binder::ddl::CollationDdl;
-use cairn_sql_catalog::collation::{Collation, DEFAULT, stored_name};
+use cairn_sql_catalog::collation::{Collation, DEFAULT, check_default_definable, stored_name};
 use cairn_sql_catalog::schema::{Table, View};
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_short::Stop;
@@ -36,7 +36,7 @@ impl DdlContext<'_> {
             CollationDdl::Put { collation, tag } => {
                 if collation.oid == DEFAULT {
                     // Other DDL may have committed since the statement was bound.
-                    self.catalog().check_default_definable()?;
+                    check_default_definable(self.catalog())?;
                 }
                 let changed = collation.oid != 0;
                 let readers = if changed { self.views_with_collations() } else { Vec::new() };

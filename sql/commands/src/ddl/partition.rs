@@ -6,6 +6,7 @@ use std::sync::Arc;
 use cairn_sql_binder::ddl::{AlterTable, CreateTable, Ddl};
 use cairn_sql_binder::partition::{NewPartitioning, PartitionAction};
 use cairn_sql_binder::tree::Expr;
+use cairn_sql_catalog::collation::key_locale;
 use cairn_sql_catalog::functions::partition::range_text;
 use cairn_sql_catalog::partition::{Bound, BoundSpec, LEVELS_MAX, PartitionOf};
 use cairn_sql_catalog::schema::Table;
@@ -287,7 +288,7 @@ fn new_bound(
         value => Ok(value),
     })?;
     let columns = parent.partition_key().into_iter().flat_map(|key| &key.columns);
-    let locales = columns.map(|column| ddl.catalog().key_locale(parent, column)).collect();
+    let locales = columns.map(|column| key_locale(ddl.catalog(), parent, column)).collect();
     let (bound, name) = (Bound::collated(spec, types, locales)?, &table.name);
     if let (BoundSpec::Range(from, to), true) = (&bound.spec, bound.is_empty_range()) {
         let [from, to] = [from, to].map(|values| range_text(ddl.eval, &bound.types, values));

@@ -1,6 +1,6 @@
 //! CREATE COLLATION and ALTER COLLATION.
 
-use cairn_sql_catalog::collation::{Collation, DEFAULT};
+use cairn_sql_catalog::collation::{Collation, DEFAULT, check_default_definable};
 use cairn_sql_catalog::comment::class;
 use cairn_sql_catalog::schema::Oid;
 use cairn_sql_types::collation::{from_icu_name, from_libc_name, is_byte_order};
@@ -93,7 +93,7 @@ fn define_default_collation(
     if binder.catalog.collation(DEFAULT).is_some_and(|own| own.has_same_locale(&collation)) {
         return skip(SqlState::DUPLICATE_OBJECT, "the default collation already has this locale");
     }
-    match binder.catalog.check_default_definable() {
+    match check_default_definable(binder.catalog) {
         Ok(()) => Ok(Ddl::Collation(CollationDdl::Put { collation, tag: CREATE })),
         Err(error) if if_not_exists => skip(error.state(), &error.fields().message),
         Err(error) => Err(error),

@@ -9,7 +9,7 @@
 
 use std::sync::Arc;
 
-use cairn_sql_catalog::collation::{C, DEFAULT};
+use cairn_sql_catalog::collation::{self, C, DEFAULT, overrides_default};
 use cairn_sql_types::collation::{compares_strings, depends_on_locale, has_own_case_rules};
 use cairn_sql_types::comparison::Comparison;
 use cairn_sql_types::kernel::{Aggregate, Function};
@@ -40,12 +40,12 @@ pub(crate) fn linguistic_collation(binder: &Binder<'_>, operands: &[Expr]) -> Op
 
 /// Returns the collation of these operands, if a routine must be told of it.
 pub(crate) fn overriding_collation(binder: &Binder<'_>, operands: &[Expr]) -> Option<u32> {
-    common_collation(operands).oid().filter(|oid| binder.catalog.overrides_default(*oid))
+    common_collation(operands).oid().filter(|oid| overrides_default(binder.catalog, *oid))
 }
 
 /// Gives an expression of type `name` the collation "C", unless it inherits one from an operand.
 pub(super) fn with_name_collation(binder: &Binder<'_>, mut value: Expr) -> Expr {
-    let (collation, mut inherits) = (binder.catalog.with_name_collation(value.ty()).said.collation, false);
+    let (collation, mut inherits) = (collation::with_name_collation(binder.catalog, value.ty()).said.collation, false);
     if collation != value.ty().said.collation {
         value.for_each_child(&mut |child| inherits |= is_collatable(child.ty().id));
         if let Some(annotations) = value.annotations_mut().filter(|_| !inherits) {

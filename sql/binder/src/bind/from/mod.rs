@@ -14,6 +14,7 @@ pub(super) mod view;
 use std::sync::Arc;
 
 use cairn_sql_catalog::acl::Privileges;
+use cairn_sql_catalog::collation::system_column_type;
 use cairn_sql_catalog::inheritance;
 use cairn_sql_catalog::schema::{Oid, Relation, Sequence, SystemRelation, Table};
 use cairn_sql_catalog::system::activity::{LOCKS, shows_sessions};
@@ -349,7 +350,7 @@ fn bind_system_item(
     let columns = columns
         .map(|(index, (name, ty))| ScopeColumn {
             name: Arc::from(*name),
-            expr: Expr::Column(rel, index, binder.catalog.system_column_type(relation, *ty)),
+            expr: Expr::Column(rel, index, system_column_type(binder.catalog, relation, *ty)),
             source: Some((relation.oid, index as i16 + 1)),
         })
         .collect();

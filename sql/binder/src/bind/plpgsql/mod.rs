@@ -11,6 +11,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use cairn_sql_catalog::Catalog;
+use cairn_sql_catalog::collation::overrides_default;
 use cairn_sql_parser::ast::{self, ExprKind, Name, Part};
 use cairn_sql_parser::grammar::parse_expression;
 use cairn_sql_parser::lexer::token::TokenKind;
@@ -173,7 +174,7 @@ impl<'a> BodyBinder<'a> {
         }
         let collation = |ty: Type| {
             self.catalog
-                .collation_text(ty.said.collation.oid().filter(|oid| self.catalog.overrides_default(*oid))?, &[])
+                .collation_text(ty.said.collation.oid().filter(|oid| overrides_default(self.catalog, *oid))?, &[])
         };
         let ((text, used), types) = (variables.as_collated_parameters(text, &collation), variables.types());
         let (inputs, types) = used.into_iter().map(|at| (inputs[at], types[at])).unzip();

@@ -13,7 +13,7 @@
 
 use std::sync::Arc;
 
-use cairn_sql_catalog::collation::DEFAULT;
+use cairn_sql_catalog::collation::{DEFAULT, overrides_default};
 use cairn_sql_catalog::comment::class;
 use cairn_sql_catalog::routine::{Language, Parameter, Routine};
 use cairn_sql_types::functions::domain;
@@ -153,7 +153,7 @@ fn is_domain_check(expr: &Expr) -> bool {
 /// Gives the result of an inlined body the collation that the result of a call would have, unless its domain has one.
 fn with_result_collation(binder: &Binder<'_>, value: Expr, collation: CollationState) -> Expr {
     let ty = value.ty();
-    let matters = |state: CollationState| state.oid().is_some_and(|oid| binder.catalog.overrides_default(oid));
+    let matters = |state: CollationState| state.oid().is_some_and(|oid| overrides_default(binder.catalog, oid));
     match is_collatable(ty.id) && ty.said.domain.is_none() && (matters(collation) || matters(expr_collation(&value))) {
         true => with_collation(value, collation.note(ty).said.collation),
         false => value,
