@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use cairn_tests::corpus::files;
 use cairn_tests::corpus_runner::{CORES, LINGUISTIC, compare, record_in};
 use cairn_tests::server::{binary, command};
-use cairn_tests::{Client, Server, tools};
+use cairn_tests::{Client, Server, Tiers, tools};
 
 use crate::fixture_objects::{SMALL_FILES, fixtures, unpack};
 
@@ -136,6 +136,17 @@ fn a_table_that_another_transaction_creates_prevents_it() {
         creator.ok("commit");
         assert_eq!(defined.join().expect("no panic"), "55000");
     });
+}
+
+#[test]
+fn a_replica_set_with_another_one_gets_no_tables() {
+    let tiers = Tiers::sharded(&[]);
+    tiers.connect_directly(1).ok(DEFINE);
+    let (mut client, create) =
+        (tiers.coordinator.connect(), "create table t (w text primary key) distributed by (w) in tier hot");
+    assert_eq!(client.err(create), "55000");
+    client.ok(&DEFINE.replace("de_DE", "sv_SE"));
+    assert_eq!(client.err(create), "55000");
 }
 
 #[test]

@@ -156,6 +156,20 @@ impl RemoteSchema<'_> {
         self.catalog.extension("intarray").is_none().then(|| release_extension("intarray", mark))
     }
 
+    /// Builds the command that fails if the replica set's database has a default collation, but the coordinator's has
+    /// none. Otherwise, the definition in [`Self::extensions_and_collations`] fails if they differ.
+    #[doc(hidden)]
+    pub fn require_byte_order(self) -> Option<String> {
+        let message = format!("the database of replica set \"{}\" has another default collation", self.cluster);
+        let block = format!(
+            "BEGIN IF EXISTS (SELECT FROM pg_database WHERE datname = current_database() \
+             AND (datlocprovider = 'i' OR datcollate <> 'C' OR datctype NOT IN ('C', 'C.UTF-8'))) \
+             THEN RAISE object_not_in_prerequisite_state USING MESSAGE = {}; END IF; END",
+            literal(&message)
+        );
+        self.catalog.default_collation().is_none().then(|| format!("DO {}", literal(&block)))
+    }
+
     /// Builds the commands that give up the extensions that the coordinator has dropped, each before those it requires.
     #[doc(hidden)]
     pub fn dropped_extensions(self, before: Self, mark: &str) -> Vec<String> {

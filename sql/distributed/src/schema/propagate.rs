@@ -484,6 +484,7 @@ pub(crate) async fn create_remote_tables(
         let shared = Box::pin(provision::provide(backend, replica_set, &required, deadline)).await?;
         let mut commands = [outline.extension_moves(&mark), outline.extensions_and_collations()].concat();
         commands.extend(outline.drop_leftover_operators(&mark));
+        commands.extend(outline.require_byte_order().filter(|_| is_first));
         for table in tables {
             let way = free_remote_table_name(backend, replica_set, &outline.name(table), deadline).await?;
             commands.extend([outline.provide_schema(table.schema), way]);
