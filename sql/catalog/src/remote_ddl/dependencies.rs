@@ -40,20 +40,20 @@ impl Catalog {
         made_of(&known).into_iter().for_each(|inner| self.add_needed(inner, found));
         if let Some(domain) = known.domain() {
             for text in domain.checks.iter().map(|check| &check.expression).chain(&domain.default) {
-                self.add_named(text, Some(ty), found);
+                add_types_named(self, text, Some(ty), found);
             }
         }
         found[at..].rotate_left(1);
         ty.multirange().into_iter().for_each(|multirange| self.add_needed(multirange, found));
     }
+}
 
-    /// Adds the types that stored SQL mentions, except the type `own` to which the text belongs.
-    pub(super) fn add_named(&self, text: &str, own: Option<TypeId>, found: &mut Vec<Arc<UserType>>) {
-        let named = self.user_types().map(|ty| ty.id).filter(|ty| is_named(text, *ty) && Some(*ty) != own);
-        let mut named: Vec<TypeId> = named.collect();
-        named.sort_by_key(|ty| ty.object());
-        named.into_iter().for_each(|ty| self.add_needed(ty, found));
-    }
+/// Adds the types that stored SQL mentions, except the type `own` to which the text belongs.
+pub(super) fn add_types_named(catalog: &Catalog, text: &str, own: Option<TypeId>, found: &mut Vec<Arc<UserType>>) {
+    let named = catalog.user_types().map(|ty| ty.id).filter(|ty| is_named(text, *ty) && Some(*ty) != own);
+    let mut named: Vec<TypeId> = named.collect();
+    named.sort_by_key(|ty| ty.object());
+    named.into_iter().for_each(|ty| catalog.add_needed(ty, found));
 }
 
 /// Adds the types of a table's columns and expressions.
@@ -63,7 +63,7 @@ pub(super) fn add_types_of(catalog: &Catalog, table: &Table, found: &mut Vec<Arc
     let defaults = table.live_columns().filter_map(|(_, column)| column.default.as_deref());
     let keys = table.partition_key().into_iter().flat_map(|key| key.expressions());
     for text in checks.chain(table.indexes.iter().flat_map(|index| index.texts())).chain(defaults).chain(keys) {
-        catalog.add_named(text, None, found);
+        add_types_named(catalog, text, None, found);
     }
 }
 

@@ -167,7 +167,7 @@ impl Dependencies {
                 let named = catalog.user_types().filter(|ty| words.contains(&*ty.name)).map(|ty| ty.id);
                 let types = declared.chain(named).filter(|ty| !catalog.needs_relation(*ty));
                 types.for_each(|ty| catalog.add_needed(ty, &mut self.types));
-                catalog.add_named(&routine.body, None, &mut self.types);
+                super::dependencies::add_types_named(catalog, &routine.body, None, &mut self.types);
             }
         }
     }
