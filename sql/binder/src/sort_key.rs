@@ -4,9 +4,10 @@
 
 use std::sync::Arc;
 
-use cairn_sql_catalog::collation::C;
+use cairn_sql_catalog::collation::{C, DEFAULT};
 use cairn_sql_types::collation::{GROUPING_KEY, IN_LOCALE, KEY_VALUE, LOSSLESS_SORT_KEY, NONDETERMINISTIC, SORT_KEY};
 use cairn_sql_types::functions::by_oid;
+use cairn_sql_types::info::TypeInfo;
 use cairn_sql_types::kernel::Function;
 use cairn_sql_types::ty::Collated;
 use cairn_sql_types::{Datum, Type, TypeId};
@@ -58,7 +59,11 @@ impl Expr {
     }
 
     /// Builds the value of type `ty` that this sort key contains.
-    pub(crate) fn key_value(self, ty: Type) -> Self {
+    pub(crate) fn key_value(self, mut ty: Type) -> Self {
+        // The result must not derive the collation "C" from its operand.
+        if ty.said.collation == Collated::Derived && TypeInfo::of(ty.id).is_some_and(|info| info.collation != 0) {
+            ty = ty.collated(Collated::Implicit(DEFAULT));
+        }
         Expr::Call { function: &KEY_VALUE, args: vec![self, Expr::Const(Datum::Oid(ty.id.0), TypeId::OID.into())], ty }
     }
 
