@@ -97,6 +97,16 @@ fn create_database_stores_its_locale() {
 }
 
 #[test]
+fn a_c_library_locale_has_the_punctuation_order_of_glibc() {
+    let server = Server::start(&[]);
+    server.connect().ok("create database shop locale 'en_US.UTF-8'");
+    // The order of `strcoll` in glibc 2.36.
+    let sorted = "%;&;,;-;.;_;$a;1-2;1_2;12;-a-b;-ab;_ab;{ab;a--b;a-b;a-b-;a.b;a_b;a{b;ab;ab-;ab_;A_B;AB;a c;a-d;.b;B";
+    let query = format!("select w from string_to_table('{sorted}', ';') w order by w");
+    assert_eq!(connect(&server, "shop").ok(&query).text(), sorted);
+}
+
+#[test]
 fn the_owner_of_an_empty_database_defines_it_once() {
     let server = Server::start(&PER_CORE);
     let mut admin = server.connect();

@@ -10,7 +10,7 @@ mod index;
 
 use std::sync::Arc;
 
-use cairn_sql_types::collation::{NONDETERMINISTIC, from_icu_name, from_libc_name, is_byte_order};
+use cairn_sql_types::collation::{NONDETERMINISTIC, from_icu_name, from_libc_name, is_byte_order, with_libc_ties};
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::ty::Collated;
 use cairn_sql_types::user::MARK;
@@ -102,6 +102,7 @@ impl Collation {
         match &self.icu_locale {
             Some(name) => from_icu_name(name).ok().map(Arc::from),
             None if libc_name.is_empty() || is_byte_order(libc_name) => None,
+            None if self.oid == DEFAULT => from_libc_name(libc_name).map(|tag| with_libc_ties(&tag).into()),
             None => from_libc_name(libc_name).map(Arc::from),
         }
     }

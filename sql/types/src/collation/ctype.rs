@@ -31,7 +31,7 @@ pub fn depends_on_locale(function: &Function, locale: &str, ascii_ctype: bool) -
 
 /// Returns whether a locale converts case otherwise than the `LC_CTYPE` `C.UTF-8`.
 pub fn has_own_case_rules(locale: &str) -> bool {
-    !locale.ends_with(locale::LIBC) || has_dotless_i(locale.split('-').next().unwrap_or_default())
+    !locale::is_libc(locale) || has_dotless_i(locale.split('-').next().unwrap_or_default())
 }
 
 fn is_ilike(function: &str) -> bool {

@@ -11,7 +11,11 @@ use rustc_hash::FxHashMap;
 use crate::error::{SqlError, SqlState};
 
 /// Ends the tag of a C library locale. Like glibc, it compares spaces, punctuation and symbols only to break ties.
-pub(super) const LIBC: &str = "-u-ka-shifted-ks-level4-kv-symbol-x-libc";
+const LIBC: &str = "-u-ka-shifted-ks-level4-kv-symbol-x-libc";
+
+/// Like [`LIBC`], but breaks those ties by code point, as glibc does. Named collations keep ICU's order of punctuation,
+/// because their indexes store it.
+const LIBC_TIES: &str = "-u-ka-shifted-ks-level3-kv-symbol-x-libc";
 
 /// The number of locales above which a thread empties its cache.
 const LOADED_MAX: usize = 256;
@@ -22,6 +26,35 @@ pub(super) struct Rules {
     pub(super) language: LanguageIdentifier,
     /// Whether it stands for a C library locale, which converts case one character at a time.
     pub(super) is_libc: bool,
+    has_libc_ties: bool,
+}
+
+impl Rules {
+    /// Returns the weights by which a string sorts.
+    pub(super) fn weights(&self, text: &str) -> Vec<u8> {
+        let mut weights: Vec<u8> = Vec::with_capacity(3 * text.len() + 8);
+        let Ok(()) = self.collator.write_sort_key_to(text, &mut weights);
+        if self.has_libc_ties {
+            // Zero is below each of ICU's bytes. At each position, punctuation then precedes all other characters.
+            weights.push(0);
+            for c in text.chars() {
+                match c.is_alphanumeric() || c == '$' {
+                    true => weights.push(2),
+                    false => weights.extend([1].into_iter().chain(c.encode_utf8(&mut [0; 4]).bytes())),
+                }
+            }
+        }
+        weights
+    }
+}
+
+pub(super) fn is_libc(tag: &str) -> bool {
+    tag.ends_with("-x-libc")
+}
+
+/// Returns the tag that also has glibc's order of punctuation, if this is that of a C library locale.
+pub fn with_libc_ties(tag: &str) -> String {
+    tag.replace(LIBC, LIBC_TIES)
 }
 
 /// Returns whether a C library locale sorts by bytes.
@@ -104,7 +137,8 @@ pub(super) fn load(tag: &str) -> Result<Rc<Rules>, SqlError> {
         }
         let locale = Locale::try_from_str(tag).map_err(|_| invalid(tag))?;
         let collator = Collator::try_new((&locale).into(), options(&locale)?).map_err(|_| invalid(tag))?;
-        let rules = Rc::new(Rules { collator, language: locale.id, is_libc: tag.ends_with(LIBC) });
+        let (is_libc, has_libc_ties) = (is_libc(tag), tag.ends_with(LIBC_TIES));
+        let rules = Rc::new(Rules { collator, language: locale.id, is_libc, has_libc_ties });
         loaded.insert(tag.to_owned(), rules.clone());
         Ok(rules)
     })

@@ -25,6 +25,8 @@ use sha2::{Digest, Sha256};
 #[doc(hidden)]
 pub use ctype::has_own_case_rules;
 pub use ctype::{IN_LOCALE, depends_on_locale};
+#[doc(hidden)]
+pub use locale::with_libc_ties;
 pub use locale::{from_icu_name, from_libc_name, is_byte_order};
 
 use crate::compare::unpadded;
@@ -141,10 +143,8 @@ impl Keys<'_> {
             TypeId::CITEXT => lower(text).into(),
             _ => text.into(),
         };
-        let mut weights: Vec<u8> = Vec::with_capacity(2 * text.len() + 8);
-        let Ok(()) = self.rules.collator.write_sort_key_to(&compared, &mut weights);
         let tie = if self.lossless { text } else { &compared };
-        key_text(&weights, if self.breaks_ties { tie } else { "" })
+        key_text(&self.rules.weights(&compared), if self.breaks_ties { tie } else { "" })
     }
 }
 
