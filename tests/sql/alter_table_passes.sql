@@ -126,3 +126,11 @@ select at from tick where n = 5;
 alter table tick alter at type timestamp;
 select n from tick where at = '2024-01-01 10:00';
 reset timezone;
+-- A child's own identity column follows its parent's type.
+create table base (id int not null) using heap;
+create table derived () inherits (base) using heap;
+alter table derived alter id add generated always as identity;
+alter table base alter id type text;
+alter table base alter id set default 1;
+alter table base alter id type bigint;
+select data_type from pg_sequences where sequencename = 'derived_id_seq';

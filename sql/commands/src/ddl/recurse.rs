@@ -201,10 +201,11 @@ pub(super) fn action_for_partition(
                 let own = map.partition.columns[*column].notes.clone();
                 *notes = ColumnNotes { collation: notes.collation, storage: None, compression: None, ..own };
             }
-            // The partition can have its own defaults, indexes and constraints.
+            // The partition can have its own identity columns, defaults, indexes and constraints.
             let mut binder = Binder::new(ddl.catalog(), ddl.bind, ddl.eval, Vec::new());
-            *checks = binder.check_type_changes(&*ddl.table(map.partition.oid)?, columns)?;
-            sequences.clear();
+            let partition = ddl.table(map.partition.oid)?;
+            *sequences = binder.retyped_sequences(&partition, columns)?;
+            *checks = binder.check_type_changes(&partition, columns)?;
         }
         AlterTable::SetReferences(_) => {}
         // The named triggers are copies. A partition follows them even if the parent has that state already.

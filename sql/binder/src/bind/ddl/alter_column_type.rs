@@ -3,7 +3,7 @@
 
 use cairn_sql_catalog::check_text;
 use cairn_sql_catalog::notes::ColumnNotes;
-use cairn_sql_catalog::schema::{Column, Table};
+use cairn_sql_catalog::schema::{Column, Sequence, Table};
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::kernel::CastContext;
 use cairn_sql_types::type_name::format_type;
@@ -49,9 +49,8 @@ pub(super) fn add_type_change(
     }
     let declared = resolve_type(binder, ty).map_err(cairn_sql_parser::position::strip)?;
     let (ty, domain) = base_type(binder, declared)?;
-    if definition.identity.is_some() && !matches!(declared.id, TypeId::INT2 | TypeId::INT4 | TypeId::INT8) {
-        let message = "identity column type must be smallint, integer, or bigint";
-        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+    if definition.identity.is_some() {
+        check_identity_type(ty.of_domain(domain))?;
     }
     let collation = match collation {
         Some(collation) => {
@@ -115,15 +114,10 @@ pub(super) fn finish_type_changes(
     bound: &mut Vec<AlterTable>,
 ) -> Result<(), SqlError> {
     let columns = std::mem::take(&mut altered.retyped);
-    let mut sequences = Vec::new();
     for new in &columns {
-        let definition = &altered.table.columns[new.column];
-        existing_column(altered, &Name { text: (*definition.name).into(), pos: 0 })?;
-        if definition.identity.is_some() {
-            let sequence = identity_sequence(binder, altered.table.oid, new.column)?;
-            sequences.push(retyped_sequence(binder, (*sequence).clone(), new.ty.id)?);
-        }
+        existing_column(altered, &Name { text: (*altered.table.columns[new.column].name).into(), pos: 0 })?;
     }
+    let sequences = binder.retyped_sequences(&altered.table, &columns)?;
     let checks = binder.check_type_changes(&altered.table, &columns)?;
     // A dropped column loses the value that rows older than it have, so a conversion that reads one must come first.
     let read = Vec::from_iter(columns.iter().flat_map(|new| new.value.columns()).map(|(_, column, _)| column));
@@ -136,7 +130,26 @@ pub(super) fn finish_type_changes(
     Ok(())
 }
 
+fn check_identity_type(ty: Type) -> Result<(), SqlError> {
+    if ty.said.domain.is_none() && matches!(ty.id, TypeId::INT2 | TypeId::INT4 | TypeId::INT8) {
+        return Ok(());
+    }
+    Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "identity column type must be smallint, integer, or bigint"))
+}
+
 impl Binder<'_> {
+    /// Returns the sequences of the identity columns among these, with their new types.
+    #[doc(hidden)]
+    pub fn retyped_sequences(&mut self, table: &Table, columns: &[NewType]) -> Result<Vec<Sequence>, SqlError> {
+        let mut sequences = Vec::new();
+        for new in columns.iter().filter(|new| table.columns[new.column].identity.is_some()) {
+            check_identity_type(new.ty)?;
+            let sequence = identity_sequence(self, table.oid, new.column)?;
+            sequences.push(retyped_sequence(self, (*sequence).clone(), new.ty.id)?);
+        }
+        Ok(sequences)
+    }
+
     /// Checks that a table's keys, defaults and CHECK constraints admit new column types. Returns the name and new text
     /// of each CHECK constraint on these columns.
     #[doc(hidden)]
@@ -213,11 +226,7 @@ fn rebind_check(binder: &mut Binder<'_>, table: &Table, name: &str, text: &str) 
     Ok(check.map_err(cairn_sql_parser::position::strip)?.expression.to_string())
 }
 
-fn retyped_sequence(
-    binder: &mut Binder<'_>,
-    sequence: cairn_sql_catalog::schema::Sequence,
-    ty: TypeId,
-) -> Result<cairn_sql_catalog::schema::Sequence, SqlError> {
+fn retyped_sequence(binder: &mut Binder<'_>, sequence: Sequence, ty: TypeId) -> Result<Sequence, SqlError> {
     let name = match ty {
         TypeId::INT2 => "int2",
         TypeId::INT4 => "int4",
