@@ -22,6 +22,10 @@ impl Names {
         self.relations.insert(rel, (name.clone(), columns.collect()));
     }
 
+    pub(crate) fn relation_count(&self) -> usize {
+        self.relations.len()
+    }
+
     pub(crate) fn add_table(&mut self, rel: RelId, alias: &Arc<str>, table: &Table) {
         self.add(rel, alias, table.columns.iter().map(|column| column.name.clone()));
     }

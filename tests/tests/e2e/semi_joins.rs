@@ -167,3 +167,18 @@ fn a_subquery_gets_no_key_of_a_hidden_row() {
         assert!(client.ok(statement).tag.ends_with(" 1"), "{statement}");
     }
 }
+
+/// The analytics executor would spend more time on planning these than the core spends on running them.
+#[test]
+fn small_joins_and_pages_with_subqueries_stay_on_the_core() {
+    let server = Server::start(&[]);
+    let mut client = connect(&server, "memtx");
+    client.ok("reset cairn.executor");
+    for query in [
+        "select count(*) from t a join t b on b.id = a.v join t c on c.id = b.v join t d on d.id = c.v where a.id <= 1500",
+        "select (select sum(x.v) from t x where x.g = t.v) from t where id <= 1500 order by v, id limit 10",
+    ] {
+        let plan = client.ok(&format!("explain analyze {query}")).text();
+        assert!(plan.contains("Executor: short"), "{plan}");
+    }
+}

@@ -22,6 +22,9 @@ const ANALYTICS_START: f64 = 1_500.0;
 const ANALYTICS_ROW: f64 = 0.03;
 const ANALYTICS_MAX: f64 = 40_000.0;
 
+/// The microseconds that the analytics executor needs to plan and start each relation after the first.
+const ANALYTICS_RELATION: f64 = 1_000.0;
+
 /// The microseconds of one unit of work on the core.
 const UNIT: f64 = 0.12;
 
@@ -143,5 +146,6 @@ fn table_rows(plan: &ShortPlan) -> f64 {
 }
 
 fn analytics_micros(plan: &ShortPlan) -> f64 {
-    (ANALYTICS_START + ANALYTICS_ROW * table_rows(plan)).min(ANALYTICS_MAX) + plan.analytics_surcharge()
+    let start = ANALYTICS_START + ANALYTICS_RELATION * plan.relation_count().saturating_sub(1) as f64;
+    (start + ANALYTICS_ROW * table_rows(plan)).min(ANALYTICS_MAX) + plan.analytics_surcharge()
 }

@@ -221,6 +221,12 @@ impl ShortPlan {
         self.profile.analytics_surcharge + if self.profile.has_range_join { self.profile.micros } else { 0.0 }
     }
 
+    /// Returns the number of tables, subqueries and CTEs that it reads, counting each reference.
+    #[doc(hidden)]
+    pub fn relation_count(&self) -> usize {
+        self.explain.1.relation_count()
+    }
+
     /// Returns the tables that it scans, each with the statistics that it is based on.
     pub fn statistics(&self) -> &[(Arc<Table>, Arc<TableStatistics>)] {
         &self.statistics

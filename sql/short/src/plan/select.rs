@@ -98,7 +98,14 @@ impl Planner<'_> {
             None => wanted[..join.sorted].iter().take_while(|key| !key.expr.returns_set()).count(),
         };
         let grouped = self.grouping_cost(select, &join)?;
-        let (mut cost, mut extremes) = (self.output_cost(select, &targets, grouped)?, None);
+        // Below a sort and a limit, only the sort keys are computed for all rows.
+        let is_late = sorted < wanted.len() && select.distinct == Distinct::No && select.grouping.is_none();
+        let late = goal.limit.filter(|_| is_late).map_or(1.0, |limit| (limit / grouped.rows.max(1.0)).min(1.0));
+        let share = |target: &Expr| {
+            let is_key = || wanted.iter().any(|key| key.expr.any(Expr::needs_query));
+            if target.any(Expr::needs_query) && !is_key() { late } else { 1.0 }
+        };
+        let (mut cost, mut extremes) = (self.output_cost(select, &targets, &share, grouped)?, None);
         if let Some(subqueries) = self::extremes(select).filter(|_| is_one_group) {
             let each = subqueries.iter().map(|subquery| self.expression_cost(subquery)).collect::<Planned<Vec<_>>>()?;
             let all = each.into_iter().fold(Cost::of_rows(1.0), |all, one| all.after(one, true));
@@ -150,9 +157,18 @@ impl Planner<'_> {
         Some(statistics.sample.as_ref()?.column(table, *column)?.distinct())
     }
 
-    /// Adds the windows, the select list and DISTINCT.
-    fn output_cost(&self, select: &Select, targets: &[Expr], mut cost: Cost) -> Planned<Cost> {
-        let evaluate = |cost: Cost, expr: &Expr| Ok(cost.evaluating(self.expression_cost(expr)?));
+    /// Adds the windows, the select list and DISTINCT. `share` is the fraction of the rows for which a target is computed.
+    fn output_cost(
+        &self,
+        select: &Select,
+        targets: &[Expr],
+        share: &dyn Fn(&Expr) -> f64,
+        mut cost: Cost,
+    ) -> Planned<Cost> {
+        let evaluate = |cost: Cost, expr: &Expr| {
+            let one = self.expression_cost(expr)?;
+            Ok(cost.evaluating(Cost { total: one.total * share(expr), ..one }))
+        };
         for _ in &select.windows {
             cost = cost.sorted(1, 0).then(BUFFER, 1.0).blocking();
         }
