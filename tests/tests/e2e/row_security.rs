@@ -127,6 +127,37 @@ fn past_queries_use_the_current_policies_and_column_privileges() {
     assert_eq!(alice.err(&past), "0A000");
 }
 
+/// A hash join passes a filter on its keys to the scan, which also reads the rows that a join with the policy's
+/// subquery removes later.
+#[test]
+fn no_join_key_is_computed_for_a_hidden_row() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    client.ok("create table item (id int primary key); insert into item select generate_series(1, 2000);
+         create table blocked (team int); insert into blocked values (0);
+         create table doc (id int primary key, team int, secret text);
+         insert into doc select i, i % 2, case i % 2 when 1 then i::text else 'hidden' end from generate_series(1, 3000) i;
+         create view shown with (security_barrier) as select * from doc where team not in (select team from blocked);
+         alter table doc enable row level security;
+         create policy visible on doc using (not exists (select from blocked where blocked.team = doc.team));
+         create role reader; grant select on item, blocked, doc, shown to reader;
+         analyze; set role reader");
+    for executor in ["short", "analytics"] {
+        client.ok(&format!("set cairn.executor = {executor}"));
+        for source in ["doc", "shown"] {
+            for statement in [
+                format!("select count(*) from {source} where secret::int in (select id from item where id = 3)"),
+                format!("select count(*) from item where id = 3 and id in (select secret::int from {source})"),
+                format!(
+                    "select count(*) from item i join {source} d on d.secret::int = i.id and d.id = i.id where i.id = 3"
+                ),
+            ] {
+                assert_eq!(client.ok(&statement).text(), "1", "{executor}: {statement}");
+            }
+        }
+    }
+}
+
 #[test]
 fn files_and_change_cursors_show_no_hidden_rows() {
     [&[][..], SHARDED].into_iter().for_each(check_files_and_change_cursors);

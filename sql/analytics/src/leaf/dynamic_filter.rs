@@ -3,6 +3,9 @@
 //!
 //! Applying the filter is optional, because the join checks every row. The scan applies it only while it saves decoding
 //! the other columns.
+//!
+//! The filter passes the operators between the join and the scan, including security barriers. A scan therefore takes
+//! none whose keys can fail: it would compute them for rows that a policy or a condition removes later.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -11,15 +14,17 @@ use cairn_sql_types::SqlError;
 use datafusion::arrow::array::{ArrayRef, AsArray, RecordBatch, RecordBatchOptions};
 use datafusion::arrow::buffer::BooleanBuffer;
 use datafusion::arrow::datatypes::SchemaRef;
-use datafusion::physical_expr::PhysicalExpr;
+use datafusion::common::tree_node::TreeNode;
 use datafusion::physical_expr::expressions::Literal;
 use datafusion::physical_expr::utils::{collect_columns, reassign_expr_columns};
+use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_expr_common::physical_expr::snapshot_physical_expr;
 
 use super::bitmap::{KeyBitmap, KeySpan};
 use crate::columns::where_valid;
 use crate::context::Run;
 use crate::error;
+use crate::function::Eval;
 
 /// Minimum batch size for judging a filter's selectivity.
 const ROWS_MIN: usize = 1024;
@@ -51,8 +56,14 @@ struct ReadyFilter {
 }
 
 impl DynamicFilter {
-    pub(super) fn new(filter: Arc<dyn PhysicalExpr>) -> Self {
-        Self { filter, ready: Arc::default() }
+    /// Returns `None` if a key of the filter can fail.
+    pub(super) fn new(filter: &Arc<dyn PhysicalExpr>) -> Option<Self> {
+        let can_fail = |part: &Arc<dyn PhysicalExpr>| {
+            let call = part.downcast_ref::<ScalarFunctionExpr>();
+            let eval = call.and_then(|call| call.fun().inner().downcast_ref::<Eval>());
+            Ok(eval.is_some_and(|eval| eval.tree.can_fail()))
+        };
+        matches!(filter.exists(can_fail), Ok(false)).then(|| Self { filter: filter.clone(), ready: Arc::default() })
     }
 
     pub(super) fn filter(&self) -> &Arc<dyn PhysicalExpr> {

@@ -305,7 +305,7 @@ impl ExecutionPlan for LeafExec {
         _: &ConfigOptions,
     ) -> Result<FilterPushdownPropagation<Arc<dyn ExecutionPlan>>> {
         let filters: Vec<_> =
-            offered.parent_filters.iter().map(|parent| DynamicFilter::new(parent.filter.clone())).collect();
+            offered.parent_filters.iter().filter_map(|parent| DynamicFilter::new(&parent.filter)).collect();
         let answer = FilterPushdownPropagation::all_unsupported(offered);
         if filters.is_empty() || phase != FilterPushdownPhase::Post || !matches!(self.source, Source::Table(_)) {
             return Ok(answer);
