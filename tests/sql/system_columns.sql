@@ -25,4 +25,9 @@ UPDATE sc SET v = 5 FROM (SELECT id AS i, xmin AS x FROM sc WHERE id = 1) old WH
 SELECT a.xmin = b.xmin FROM sc a, sc b WHERE a.id = 1 AND b.id = 1;
 SELECT xmin <> '0' FROM sc WHERE id = 1;
 SELECT ctid FROM (SELECT 1) q;
+-- All system columns of an unmatched row are NULL.
+SELECT a.id, b.tableoid::regclass, b.xmax IS NULL, b.cmin IS NULL, b.cmax IS NULL FROM sc a LEFT JOIN sc b ON b.id = a.id + 1 ORDER BY 1;
+SELECT a.id, count(b.tableoid), count((SELECT b.tableoid)) FROM sc a LEFT JOIN sa b ON a.id = 1 GROUP BY 1 ORDER BY 1;
+SELECT b.tableoid::regclass, count(*) FROM sc b FULL JOIN generate_series(2, 4) g ON b.id = g GROUP BY b.tableoid ORDER BY 2, 1;
+SELECT name, c.tableoid::regclass FROM unnest('{sc,none}'::name[]) name LEFT JOIN pg_class c ON relname = name ORDER BY 1;
 DROP TABLE sa, sb, sc;

@@ -12,6 +12,7 @@ use cairn_sql_catalog::schema::{Oid, Relation, SystemRelation, Table, TableKey};
 use cairn_sql_types::functions::row_address;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, resolve};
 
+use crate::bind::from::nullable_rows::{key_mark, null_without_mark};
 use crate::bind::from::scanned_table;
 use crate::bind::scope::{FoundColumn, ScopeColumn, find_item, find_unqualified, record_column_use};
 use crate::bind::{Binder, Clause, error_at};
@@ -64,7 +65,8 @@ pub(super) fn bind_system_column(
     let (Some(oid), Some(rel)) = (item.table, item.rel) else {
         return Err(SqlError::unsupported("a system column of the old or new row").at(pos + 1));
     };
-    let number = |value: u32, ty| Ok(Expr::Const(Datum::Oid(value), Type::plain(ty)));
+    let number = |value: u32, ty| Expr::Const(Datum::Oid(value), Type::plain(ty));
+    let nullable = item.nullable.then_some((level, oid, rel));
     let is_partitioned = scanned_table(binder, oid, rel).is_some_and(|table| table.is_append_relation());
     let depends_on_row = matches!(&*name.text, "ctid" | "xmin") || is_partitioned && &*name.text == "tableoid";
     if depends_on_row && binder.clause == Clause::TriggerCondition {
@@ -72,14 +74,14 @@ pub(super) fn bind_system_column(
     }
     let expr = match &*name.text {
         "tableoid" if is_partitioned => Expr::Column(rel, PARTITION_OID_COLUMN, Type::plain(TypeId::OID)),
-        "tableoid" => return number(oid.0, TypeId::OID),
+        "tableoid" => return Ok(constant_column(binder, nullable, number(oid.0, TypeId::OID), pos)),
         "xmax" => {
             return match binder.conflict_rel.filter(|_| binder.clause == Clause::Returning) {
                 Some(rel) => Ok(Expr::Column(rel, 0, Type::plain(TypeId::XID))),
-                None => number(0, TypeId::XID),
+                None => Ok(constant_column(binder, nullable, number(0, TypeId::XID), pos)),
             };
         }
-        "cmin" | "cmax" => return number(0, TypeId::CID),
+        "cmin" | "cmax" => return Ok(constant_column(binder, nullable, number(0, TypeId::CID), pos)),
         name if let Some(Relation::System(system)) = binder.catalog.relation_by_oid(oid)
             && !system.view =>
         {
@@ -98,6 +100,21 @@ pub(super) fn bind_system_column(
     binder.uses_ctid |= &*name.text == "ctid";
     binder.flags.on_core |= is_partitioned && &*name.text == "ctid";
     Ok(found.column.expr)
+}
+
+/// Builds a system column that has one value in all rows of its table. If the table is on the nullable side of an outer
+/// join, `nullable` has its level, OID and relation, and the column is NULL for an unmatched row.
+fn constant_column(binder: &mut Binder<'_>, nullable: Option<(usize, Oid, RelId)>, value: Expr, pos: Pos) -> Expr {
+    let Some((level, oid, rel)) = nullable else { return value };
+    let mark = match binder.catalog.relation_by_oid(oid) {
+        // The first column of a system table is never NULL.
+        Some(Relation::System(system)) if !system.view => Some(Expr::Column(rel, 0, Type::plain(system.columns[0].1))),
+        _ => key_mark(binder, Some(oid), rel),
+    };
+    match mark {
+        Some(mark) => null_without_mark(binder, level, mark, value, pos),
+        None => value,
+    }
 }
 
 /// Builds `ctid` or `xmin` for a system table. Its OID and integer columns identify a row.

@@ -8,6 +8,7 @@
 
 use std::sync::Arc;
 
+use cairn_sql_catalog::schema::Oid;
 use cairn_sql_types::{Datum, SqlError, Type, TypeId};
 
 use crate::bind::Binder;
@@ -46,9 +47,7 @@ pub(crate) fn null_if_unmatched(
             SqlError::unsupported("a whole-row reference to a join on the nullable side of an outer join").at(pos + 1)
         );
     };
-    let table = item.table.and_then(|oid| super::scanned_table(binder, oid, rel));
-    let key = table.and_then(|table| row_key_exprs(&table, rel).into_iter().next());
-    let mark = match crate::bind::row_security::reads::row_id_of_barrier(binder, rel).or(key) {
+    let mark = match key_mark(binder, item.table, rel) {
         Some(key) => key,
         None => {
             let columns = item.row.as_deref().unwrap_or(&item.columns).iter().flat_map(|column| column.expr.columns());
@@ -60,7 +59,15 @@ pub(crate) fn null_if_unmatched(
     Ok(null_without_mark(binder, level, mark, row, pos))
 }
 
-fn null_without_mark(binder: &mut Binder<'_>, level: usize, mark: Expr, row: Expr, pos: Pos) -> Expr {
+/// Returns a key column of a user table, which is NULL only in an unmatched row.
+pub(crate) fn key_mark(binder: &Binder<'_>, table: Option<Oid>, rel: RelId) -> Option<Expr> {
+    let table = table.and_then(|oid| super::scanned_table(binder, oid, rel));
+    let key = table.and_then(|table| row_key_exprs(&table, rel).into_iter().next());
+    crate::bind::row_security::reads::row_id_of_barrier(binder, rel).or(key)
+}
+
+/// Builds `CASE WHEN mark IS NULL THEN NULL ELSE row END`, where `mark` is a column of this query level.
+pub(crate) fn null_without_mark(binder: &mut Binder<'_>, level: usize, mark: Expr, row: Expr, pos: Pos) -> Expr {
     let found = FoundColumn { level, column: ScopeColumn { name: Arc::from("mark"), expr: mark, source: None } };
     record_column_use(binder, &found, pos);
     let ty = row.ty();
