@@ -73,6 +73,8 @@ execute added (add_row() + add_row(), 'b');
 rollback;
 execute added (1 / (add_row() - 1), 'c');
 select count(*) from many where id = 0;
+create function first_name() returns text language sql stable as 'select min(name) from crate';
+execute added (1, first_name());
 deallocate added;
 -- Names and literals.
 select * from current_schema;

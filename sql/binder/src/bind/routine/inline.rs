@@ -101,7 +101,8 @@ pub(super) fn inline_scalar(binder: &mut Binder<'_>, call: &ResolvedRoutine) -> 
             Expr::Aggregate(..) | Expr::Window(..) | Expr::GroupingId(_) | Expr::Element(_) | Expr::Operand(_)
         )
     };
-    let is_definition = binder.routines.in_stored_expression || matches!(binder.clause, Clause::Default | Clause::Call);
+    let is_definition = binder.routines.in_stored_expression
+        || matches!(binder.clause, Clause::Default | Clause::Call | Clause::Execute);
     let has_calls = args.iter().any(|arg| arg.any(|part| part.routine_call().is_some()));
     let may_be_subquery =
         !(is_definition || has_calls || *has_volatile_args || args.iter().any(|arg| arg.any(is_local)));
