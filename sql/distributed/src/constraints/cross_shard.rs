@@ -34,6 +34,7 @@ use cairn_txn::{LockMode, Wait};
 use crate::constraints::capture::{self, FIELD_SEPARATOR, TABLE_SEPARATOR};
 use crate::constraints::exclusion::{CrossShardExclusion, Rows};
 use crate::constraints::foreign_keys;
+use crate::constraints::published_keys::{KeyHandovers, published_key};
 use crate::constraints::unique_keys::{self, distribution_key_of, global_index_name};
 use crate::dml::relocate::{self, MisplacedRows};
 use crate::participant::pool::DistributedState;
@@ -55,6 +56,8 @@ pub(crate) struct TableConstraints {
     pub(crate) table: Arc<Table>,
     /// The columns that row-change reports must contain.
     columns: Vec<usize>,
+    /// See [`published_key`].
+    pub(crate) published_key: Vec<usize>,
     /// Unique keys, each with the table that stores its global index.
     pub(crate) global_indexes: Vec<(UniqueKey, Oid)>,
     pub(crate) exclusions: Vec<CrossShardExclusion>,
@@ -239,6 +242,7 @@ impl TableConstraints {
         Self {
             table: table.clone(),
             columns: Vec::new(),
+            published_key: Vec::new(),
             global_indexes: Vec::new(),
             exclusions: Vec::new(),
             parents,
@@ -270,8 +274,10 @@ impl TableConstraints {
             let keys = affected_keys(catalog, table, Event::Delete, &[]).into_iter().filter(|(_, key)| key.apart);
             children = keys_to_rows(catalog, table, keys.map(|(child, key)| (child.clone(), key.clone())).collect());
         }
+        let published_key = published_key(catalog, table);
         let matters = |column: &usize| {
             (table.spread.is_some() && distribution_columns(table).contains(column))
+                || published_key.contains(column)
                 || keys.iter().any(|(key, _)| key.depends_on(*column))
                 || exclusions.iter().any(|own| own.key.depends_on(*column))
                 || parents.iter().any(|key| key.columns.contains(column))
@@ -282,7 +288,15 @@ impl TableConstraints {
             moves || !(keys.is_empty() && exclusions.is_empty() && parents.is_empty() && children.is_empty());
         // The Write operator reports the keys that a local table loses.
         let children = if table.clusters.is_empty() { Vec::new() } else { children };
-        has_some.then(|| Self { table: table.clone(), columns, global_indexes: keys, exclusions, parents, children })
+        has_some.then(|| Self {
+            table: table.clone(),
+            columns,
+            published_key,
+            global_indexes: keys,
+            exclusions,
+            parents,
+            children,
+        })
     }
 
     /// Decodes one row version of a report. It has the columns that `capture_setting` requested.
@@ -416,7 +430,8 @@ pub(crate) async fn enforce(
             advance_command(&backend.core, &mut backend.state)?;
         }
         let constraints = cross_shard_constraints(backend);
-        let (changes, misplaced) = decode_change_reports(backend, &constraints, deadline).await?;
+        let mut handovers = KeyHandovers::default();
+        let (changes, misplaced) = decode_change_reports(backend, &constraints, &mut handovers, deadline).await?;
         if !misplaced.is_empty() {
             relocate::relocate_rows(backend, misplaced, deadline).await?;
         }
@@ -425,6 +440,8 @@ pub(crate) async fn enforce(
             unique_keys::update_global_indexes(backend, table_constraints, &changes, deadline).await?;
             backend.remote_state.get_mut().queue_changes(table_constraints.clone(), changes, false);
         }
+        // This follows the unique keys, so that a real duplicate is reported as one.
+        handovers.check(&backend.catalog())?;
         let due = Vec::from_iter(backend.remote_state.get_mut().unchecked.extract_if(.., |own| is_due(own)));
         for due in due {
             for constraint in due.constraints.exclusions.iter().filter(|_| level == Enforcement::All) {
@@ -463,12 +480,13 @@ pub(crate) fn advance_command(core: &Core, transaction: &mut TransactionState) -
 async fn decode_change_reports(
     backend: &mut Backend,
     constraints: &CrossShardConstraints,
+    handovers: &mut KeyHandovers,
     deadline: Option<Instant>,
 ) -> Result<(BTreeMap<Oid, Vec<RowChange>>, MisplacedRows), SqlError> {
     let (mut changes, mut misplaced) = (BTreeMap::<Oid, Vec<RowChange>>::new(), MisplacedRows::new());
-    for ChangeReport { replica_set, payload: report, deletes } in
-        std::mem::take(&mut backend.remote_state.get_mut().change_reports)
-    {
+    let reports = std::mem::take(&mut backend.remote_state.get_mut().change_reports);
+    let spans_sets = reports.iter().any(|own| own.replica_set != reports[0].replica_set);
+    for ChangeReport { replica_set, payload: report, deletes } in reports {
         let bytes = hex::decode(report.as_bytes()).map_err(|_| malformed_report())?;
         let mut report = ReportReader(&bytes);
         while !report.0.is_empty() {
@@ -484,7 +502,11 @@ async fn decode_change_reports(
                 let place = distribution_columns(table).iter().map(|column| row[*column].clone()).collect();
                 misplaced.entry((number, replica_set.clone())).or_default().push(place);
             }
-            changes.entry(number).or_default().push(RowChange { before, after, deletes });
+            let change = RowChange { before, after, deletes };
+            if spans_sets {
+                handovers.record(table_constraints, &replica_set, &change)?;
+            }
+            changes.entry(number).or_default().push(change);
         }
     }
     changes.values_mut().for_each(pair_key_change);

@@ -7,5 +7,6 @@ pub(crate) mod exclusion;
 pub(crate) mod foreign_keys;
 pub(crate) mod global_indexes;
 pub(crate) mod key_comparison;
+pub(crate) mod published_keys;
 pub(crate) mod unique_keys;
 pub(crate) mod validation;

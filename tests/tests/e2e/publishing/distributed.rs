@@ -72,6 +72,38 @@ fn shards_capture_only_what_is_published_and_check_the_replica_identity() {
 }
 
 #[test]
+fn a_published_key_cannot_pass_between_shards_in_one_statement() {
+    let (_server, mut client) = two_shards();
+    // In `keyed`, the primary key has a global index.
+    client.ok(&format!("create table t (id int primary key, v int) {ON_CORES}"));
+    client.ok(&format!("create table keyed (id int, v int primary key) {ON_CORES}"));
+    client.ok(&format!("create table pair (id int, v int, primary key (id, v)) {ON_CORES}"));
+    for table in ["t", "keyed", "pair"] {
+        client.ok(&format!("insert into {table} select n, n from generate_series(1, 40) n"));
+    }
+    let other =
+        "select min(n) from generate_series(1, 40) n, cairn_locate('t', n) a, cairn_locate('t', 1) b where a <> b";
+    let sum = 1 + client.query(other).unwrap().text().parse::<i32>().unwrap();
+    let swap = |table: &str, column: &str| {
+        format!("update {table} set {column} = {sum} - {column} where {column} in (1, {sum} - 1)")
+    };
+    client.ok(&swap("t", "id"));
+    client.ok("create publication p for all tables");
+    let merge = format!(
+        "merge into t using (values (1), ({sum} - 1)) s (k) on id = k when matched then update set id = {sum} - id"
+    );
+    for text in [swap("t", "id"), swap("keyed", "v"), merge] {
+        assert_eq!(client.query(&text).unwrap_err().code, "0A000", "{text}");
+    }
+    assert_eq!(client.query(&format!("update t set id = {sum} - 1 where id = 1")).unwrap_err().code, "23505");
+    client.ok(&swap("pair", "id"));
+    client.ok("update t set id = -id; update t set id = 1 - id; update keyed set id = id + 1, v = v");
+    client.ok("alter publication p set (publish = 'insert')");
+    client.ok("update t set id = -id; update t set id = -1 - id");
+    client.ok(&swap("t", "id"));
+}
+
+#[test]
 fn the_snapshot_of_a_new_slot_covers_all_shards() {
     let tiers = Tiers::sharded(&[]);
     let mut client = tiers.coordinator.connect();
