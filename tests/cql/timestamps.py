@@ -140,6 +140,17 @@ def a_conditional_write_takes_effect() -> None:
 
 
 @check
+def a_conditional_deletion_of_a_range_outlives_the_retry_of_a_newer_write() -> None:
+    insert = f"INSERT INTO swept (p, c, s) VALUES (1, 1, 1) USING TIMESTAMP {FUTURE}"
+    expect(
+        f"""CREATE TABLE swept (p int, c int, s int STATIC, PRIMARY KEY (p, c)); {insert};
+        BEGIN BATCH UPDATE swept SET s = 2 WHERE p = 1 IF s = 1 DELETE FROM swept WHERE p = 1 APPLY BATCH; {insert};
+        INSERT INTO swept (p, c) VALUES (1, 2) USING TIMESTAMP {FUTURE - 1}; SELECT c, s FROM swept""",
+        (2, None),
+    )
+
+
+@check
 def sql_leaves_timestamps_as_they_are() -> None:
     run(session, "CREATE TABLE shared (k int PRIMARY KEY, v int); DELETE FROM shared USING TIMESTAMP 9 WHERE k = 2")
     run(session, "UPDATE shared USING TIMESTAMP 5 SET v = 1 WHERE k IN (1, 3)")

@@ -209,6 +209,26 @@ impl Store {
         self.run(session, sql, &conditions.parameters).await.map(drop)
     }
 
+    /// Returns the key and the greatest timestamp of each row of a range that has one above `timestamp`.
+    pub(crate) async fn newer_rows(
+        &self,
+        session: &mut Session,
+        prefix: &[Datum],
+        bounds: &[Bound],
+        timestamp: Timestamp,
+    ) -> Result<Vec<(Vec<Value>, Timestamp)>> {
+        let mut conditions = self.range(prefix, bounds)?;
+        conditions.compare(TIMESTAMP, ">", TypeId::INT8, Datum::Int8(timestamp));
+        let fields = field_list(self.identifying_fields());
+        let sql = format!("SELECT {fields}, {TIMESTAMP} FROM {}{}", self.name, conditions.clause());
+        let rows = self.run(session, sql, &conditions.parameters).await?;
+        let decode = |datums: &[Datum]| -> Result<_> {
+            let latest = if let Some(Datum::Int8(latest)) = datums.last() { *latest } else { timestamp };
+            Ok((self.decode_key(datums)?, latest))
+        };
+        rows.iter().map(decode).collect()
+    }
+
     /// Changes each row of a range that has several timestamps.
     pub(crate) async fn update_mixed_rows(
         &self,

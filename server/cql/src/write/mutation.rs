@@ -9,7 +9,7 @@ use super::change::{Change, Operation};
 use super::merge::Merge;
 use crate::schema::{Origin, Table};
 use crate::storage::row::{NEVER, Row, Stamp, Timestamp};
-use crate::storage::tombstones::RowTombstones;
+use crate::storage::tombstones::{Place, RowTombstones};
 use crate::storage::{Bound, Store, Upsert};
 use crate::{Result, Value, now_millis, unix_time};
 
@@ -119,6 +119,15 @@ impl Mutation<'_> {
     async fn delete_range(&self, session: &mut Session, bounds: &[Bound], time: RequestTime) -> Result<()> {
         let (store, prefix, timestamp) = (self.store, self.store.encode_key(0, &self.key)?, self.timestamp(time));
         let spares_newer = self.table.tombstones.is_some() && !time.is_conditional;
+        if let Some(tombstones) = self.table.tombstones.as_ref().filter(|_| time.is_conditional) {
+            // The range's tombstone does not cover the newer rows. Raising it would reject writes to all the others.
+            for (key, latest) in store.newer_rows(session, &prefix, bounds, timestamp).await? {
+                let address = tombstones.address(store, &key)?;
+                let mut found = tombstones.read(session, &address, latest).await?;
+                found.add_deletion(Place::Row, latest)?;
+                tombstones.write_row(session, &address, &found).await?;
+            }
+        }
         store.delete(session, &prefix, bounds, spares_newer.then_some(timestamp)).await?;
         if spares_newer {
             let delete_older = |row: &mut Row| row.delete_through(timestamp, &store.columns);
