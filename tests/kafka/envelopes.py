@@ -1,9 +1,11 @@
 """Subscriptions that read the messages of Kafka Connect, Debezium and Cairn's sink."""
 
 import base64
+import hashlib
 import io
 import json
 import threading
+import uuid
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import fastavro
@@ -85,6 +87,14 @@ TYPES = [
     ),
     ("bytea", {"type": "bytes"}, "AP8=", "\\x00ff"),
     ("date", {"type": "int32", "name": "org.apache.kafka.connect.data.Date"}, -1, "1969-12-31"),
+    ("date", {"type": "int32", "name": "io.debezium.time.Date"}, -2147472692, "infinity"),
+    ("date", {"type": "int32", "name": "io.debezium.time.Date"}, -735160, "0044-03-15 BC"),
+    (
+        "timestamptz",
+        {"type": "int64", "name": "org.apache.kafka.connect.data.Timestamp"},
+        -62135596800001,
+        "0001-12-31 23:59:59.999+00 BC",
+    ),
     ("time", {"type": "int32", "name": "org.apache.kafka.connect.data.Time"}, 1500, "00:00:01.5"),
     ("time", {"type": "int64", "name": "io.debezium.time.MicroTime"}, 86_400_000_000, "24:00:00"),
     (
@@ -171,6 +181,50 @@ def debeziums_events_apply_without_a_schema():
         assert refusal(f"CREATE SUBSCRIPTION s CONNECTION '{url}' WITH (into = 'account', {options})").startswith(
             "22023"
         )
+
+
+@check
+def every_form_of_the_placeholder_keeps_the_value():
+    codes, decimal = UNAVAILABLE.encode(), TYPES[0][1]
+    forms = [
+        ("text[]", {}, [UNAVAILABLE]),
+        ("bytea[]", {}, [encoded(codes)]),
+        ("uuid[]", {}, [str(uuid.UUID(bytes=hashlib.md5(codes).digest(), version=3))]),
+        ("int[]", {}, list(codes)),
+        ("float8[]", {}, [float(code) for code in codes]),
+        ("numeric[]", {"type": "array", "items": decimal}, [encoded((100 * code).to_bytes(2, "big")) for code in codes]),
+        ("numeric[]", {}, [{"scale": 0, "value": encoded(bytes([code]))} for code in codes]),
+        ("jsonb", {}, {UNAVAILABLE: UNAVAILABLE}),
+        ("jsonb", {}, json.dumps({UNAVAILABLE: UNAVAILABLE})),
+    ]
+    url, named = cluster.create("unchanged"), {f"c{n}": form for n, form in enumerate(forms)}
+    columns = ", ".join(f"{name} {form[0]}" for name, form in named.items())
+    sql(f"CREATE TABLE unchanged (id int PRIMARY KEY, n int, {columns}); INSERT INTO unchanged VALUES (1, 1)")
+    schema = struct(after=struct(**{name: form[1] for name, form in named.items()}))
+    row = {name: form[2] for name, form in named.items()} | {"id": 1, "n": 2}
+    cluster.produce("unchanged", [wrapped(schema, event("u", after=row))])
+    with subscription(url, "into = 'unchanged', envelope = debezium"):
+        until("TABLE unchanged", [(1, 2, *[None] * len(forms))])
+
+
+@check
+def arrays_and_domains_are_converted_like_their_elements():
+    sql("CREATE DOMAIN blob AS bytea; CREATE DOMAIN image AS blob; CREATE DOMAIN album AS image[]")
+    forms = [
+        ("image", "AP8=", "\\x00ff"),
+        ("album", ["AP8=", None], '{"\\\\x00ff",NULL}'),
+        ("bytea[]", "{a}", '{"\\\\x61"}'),
+        ("date[]", [[1], [100101]], "{{1970-01-02},{2244-01-26}}"),
+        ("time[]", [123456], "{00:00:00.123456}"),
+        ("interval[]", [1500000], "{00:00:01.5}"),
+        ("timestamp[]", [1], '{"1970-01-01 00:00:00.000001"}'),
+        ("numeric[]", [{"scale": 1, "value": "Dw=="}], "{1.5}"),
+    ]
+    url, named = cluster.create("nested"), {f"c{n}": form for n, form in enumerate(forms)}
+    sql(f"CREATE TABLE nested ({', '.join(f'{name} {form[0]}' for name, form in named.items())})")
+    cluster.produce("nested", [event("c", after={name: form[1] for name, form in named.items()})])
+    with subscription(url, "into = 'nested', envelope = debezium, mode = insert, time_unit = us"):
+        until(f"SELECT {', '.join(f'{name}::text' for name in named)} FROM nested", [tuple(form[2] for form in forms)])
 
 
 @check

@@ -9,6 +9,8 @@ use crate::options::TimeUnit;
 
 /// Stands for a long value that an update has not changed, and that PostgreSQL has therefore not sent.
 const UNAVAILABLE: &str = "__debezium_unavailable_value";
+/// Its name-based UUID, which stands for an array of UUIDs.
+const UNAVAILABLE_UUID: &str = "b68a35a7-17ad-35b3-af2a-ae46edb4545a";
 
 pub(super) type Fields = Map<String, Json>;
 
@@ -56,15 +58,28 @@ pub(super) fn needs_upserts() -> Error {
     malformed("it changes or deletes rows, which only mode = upsert accepts")
 }
 
-/// Returns whether a value is the placeholder, as a string, as bytes or as an array.
-pub(super) fn is_unavailable(value: &Json) -> bool {
+/// Returns whether a value is the placeholder, in the form that Debezium gives it for the column's type.
+pub(super) fn is_unavailable<'s>(value: &Json, schema: impl Fn() -> &'s Json) -> bool {
+    let is_map =
+        |entries: &Fields| entries.len() == 1 && entries.get(UNAVAILABLE).is_some_and(|own| own == UNAVAILABLE);
+    let is_text = |text: &str| match text.len() {
+        length if !(UNAVAILABLE.len()..3 * UNAVAILABLE.len()).contains(&length) => false,
+        // An `hstore` is a map, or its JSON text.
+        _ if text.starts_with('{') => serde_json::from_str::<Fields>(text).is_ok_and(|entries| is_map(&entries)),
+        _ => text == UNAVAILABLE || connect::bytes(text).is_ok_and(|bytes| bytes == UNAVAILABLE.as_bytes()),
+    };
+    let number = |item: &Json| match item {
+        Json::Object(_) => connect::variable_scale_decimal(item).ok()?.as_f64(),
+        Json::String(_) => connect::convert(item.clone(), &schema()["items"]).ok()?.as_f64(),
+        _ => item.as_f64(),
+    };
     match value {
-        Json::String(text) if text.len() <= 2 + 2 * UNAVAILABLE.len() && text.len() >= UNAVAILABLE.len() => {
-            text == UNAVAILABLE || connect::bytes(text).is_ok_and(|bytes| bytes == UNAVAILABLE.as_bytes())
-        }
+        Json::String(text) => is_text(text),
+        Json::Object(entries) => is_map(entries),
         Json::Array(items) => match &items[..] {
-            [only] => is_unavailable(only),
-            _ => items.iter().map(Json::as_u64).eq(UNAVAILABLE.bytes().map(|byte| Some(u64::from(byte)))),
+            [Json::String(only)] => only == UNAVAILABLE_UUID || is_text(only),
+            // An array of numbers has one for each byte.
+            _ => items.iter().map(number).eq(UNAVAILABLE.bytes().map(|byte| Some(f64::from(byte)))),
         },
         _ => false,
     }

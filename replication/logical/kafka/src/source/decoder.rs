@@ -9,7 +9,7 @@ use super::avro_schema::SchemaParser;
 use super::debezium::{self, Change, Fields};
 use super::registry::Registry;
 use super::row::{Action, Cell, Row};
-use super::table::{Kind, Table};
+use super::table::{Column, Kind, Table};
 use super::{DECODED_BYTES_MAX, avro, bytea_text, connect, json_fields, malformed, time, too_large};
 use crate::client::{Address, Message};
 use crate::options::{Envelope, Format, Part, SourceOptions};
@@ -170,7 +170,8 @@ impl<'a> Decoder<'a> {
     ) -> Result<Row> {
         let mut unchanged = Vec::new();
         row.retain(|name, value| {
-            let position = (!is_complete && debezium::is_unavailable(value)).then(|| self.position_of(name));
+            let is_unchanged = !is_complete && debezium::is_unavailable(value, || connect::field(schema, name));
+            let position = is_unchanged.then(|| self.position_of(name));
             unchanged.extend(position.flatten());
             position.is_none()
         });
@@ -262,20 +263,30 @@ impl<'a> Decoder<'a> {
     }
 
     fn cell(&self, position: usize, value: Json, schema: &Json) -> Result<Cell<'static>> {
-        let (kind, unit) = (self.table.columns[position].kind, self.options.time_unit);
-        let is_debezium = self.options.envelope == Envelope::Debezium;
-        let value = match (connect::convert(value, schema)?, unit) {
-            (Json::Number(count), Some(unit)) if kind == Kind::Timestamp => time::timestamp(&count, unit, time::ZONED)?,
-            (Json::Number(count), None) if kind == Kind::Timestamp => time::timestamp_in_any_unit(&count)?,
-            (value, _) if is_debezium => debezium::convert(value, kind, unit)?,
-            (value, _) => value,
-        };
-        let kind = match kind {
+        let (column, is_debezium) = (&self.table.columns[position], self.options.envelope == Envelope::Debezium);
+        let value = self.convert(connect::convert(value, schema)?, column)?;
+        let kind = match column.kind {
             Kind::Json if is_debezium || connect::is_json_text(schema) => Kind::Other,
             Kind::JsonArray if is_debezium || connect::is_json_text(schema) => Kind::Array,
             kind => kind,
         };
         Ok(Cell::owned(kind.text_of_json(value)))
+    }
+
+    /// Converts a value, or each element of an array, by the type of its column.
+    fn convert(&self, value: Json, column: &Column) -> Result<Json> {
+        let (kind, unit) = (column.element, self.options.time_unit);
+        match (value, unit) {
+            (Json::Array(items), _) if column.kind == Kind::Array => {
+                items.into_iter().map(|item| self.convert(item, column)).collect()
+            }
+            (Json::Number(count), Some(unit)) if kind == Kind::Timestamp => time::timestamp(&count, unit, time::ZONED),
+            (Json::Number(count), None) if kind == Kind::Timestamp => time::timestamp_in_any_unit(&count),
+            // An array's own text begins with its bounds or a brace.
+            (Json::String(text), _) if column.kind == Kind::Array && text.starts_with(['[', '{']) => Ok(text.into()),
+            (value, _) if self.options.envelope == Envelope::Debezium => debezium::convert(value, kind, unit),
+            (value, _) => Ok(value),
+        }
     }
 
     /// Does the work of [`Self::fill_fields`] directly on a message's text. Returns `None` if the message needs the
@@ -293,8 +304,8 @@ impl<'a> Decoder<'a> {
                 && parts.iter().all(|(position, _)| *position != next);
             let look_up = || fields.get(name).or_else(|| fields.get(name.to_ascii_lowercase().as_str())).copied();
             let Some(position) = is_next.then_some(next).or_else(look_up) else { return Some(()) };
-            let kind = table.columns[position].kind;
-            if kind == Kind::Timestamp && field.is_number() {
+            let Column { kind, element, .. } = table.columns[position];
+            if element == Kind::Timestamp && (kind == Kind::Array || field.is_number()) {
                 return None;
             }
             cells[position] = Cell::Given(field.into_text(kind));

@@ -23,6 +23,8 @@ pub(super) enum Kind {
 pub(super) struct Column {
     pub(super) name: String,
     pub(super) kind: Kind,
+    /// That of an array's elements, or else `kind`.
+    pub(super) element: Kind,
     /// Whether omitting the column can differ from writing NULL.
     pub(super) has_default: bool,
     pub(super) is_key: bool,
@@ -44,8 +46,9 @@ const COLUMN_FIELDS: &str = "
     a.attname, a.attgenerated <> '', a.atthasdef OR a.attidentity <> '', a.atttypid,
     EXISTS (SELECT FROM pg_catalog.pg_constraint k
             WHERE k.conrelid = a.attrelid AND k.contype = 'p' AND a.attnum = ANY (k.conkey))";
-const TYPE_FIELDS: &str =
-    "t.typtype = 'd', t.typcategory = 'A', coalesce(nullif(t.typbasetype, 0), t.oid)::regtype::text";
+/// Whether a type is a domain or an array, its name, and its base or element type.
+const TYPE_FIELDS: &str = "t.typtype = 'd', t.typcategory = 'A', t.oid::regtype::text,
+    CASE WHEN t.typtype = 'd' THEN t.typbasetype WHEN t.typcategory = 'A' THEN nullif(t.typelem, 0) END";
 const LIVE_COLUMNS: &str =
     "WHERE a.attrelid = $1::text::regclass AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum";
 
@@ -66,6 +69,24 @@ fn check_kind(connection: &mut Connection, name: &str) -> Result<()> {
     }
 }
 
+/// Returns the kind of a type's values or elements, through all domains. `inner` is empty if it has no inner type.
+fn element_kind(connection: &mut Connection, mut name: String, mut inner: String) -> Result<Kind> {
+    let query = format!("SELECT {TYPE_FIELDS} FROM pg_catalog.pg_type t WHERE t.oid = $1::text::oid");
+    while !inner.is_empty() {
+        [_, _, name, inner] = sql::rows::<4>(connection, &query, &[&inner])?.pop().unwrap_or_default();
+    }
+    Ok(match name.as_str() {
+        "json" | "jsonb" => Kind::Json,
+        "bytea" => Kind::Bytes,
+        "numeric" => Kind::Numeric,
+        "date" => Kind::Date,
+        "time without time zone" => Kind::Time,
+        "timestamp without time zone" | "timestamp with time zone" => Kind::Timestamp,
+        "interval" => Kind::Interval,
+        _ => Kind::Other,
+    })
+}
+
 impl Table {
     pub(super) fn describe(connection: &mut Connection, name: &str) -> Result<Self> {
         check_kind(connection, name)?;
@@ -76,23 +97,18 @@ impl Table {
         let mut table = Self { name: name.to_owned(), columns: Vec::new(), key_length: 0, definitions: Vec::new() };
         for row in connection.query_text(&query, &[Some(name)])? {
             let flag = |position: usize| row.text(position) == Some("t");
-            let kind = match row.text(7) {
-                Some("json" | "jsonb") => Kind::Json,
-                Some("json[]" | "jsonb[]") => Kind::JsonArray,
-                Some("bytea") => Kind::Bytes,
-                Some("numeric") => Kind::Numeric,
-                Some("date") => Kind::Date,
-                Some("time without time zone") => Kind::Time,
-                Some("timestamp without time zone" | "timestamp with time zone") => Kind::Timestamp,
-                Some("interval") => Kind::Interval,
+            let text = |position: usize| row.text(position).unwrap_or_default().to_owned();
+            let element = element_kind(connection, text(7), text(8))?;
+            let kind = match element {
+                Kind::Json if flag(6) => Kind::JsonArray,
                 _ if flag(6) => Kind::Array,
-                _ => Kind::Other,
+                kind => kind,
             };
             table.key_length += usize::from(flag(4));
             table.definitions.push(definition(&row));
             if !flag(1) {
-                let name = row.text(0).unwrap_or_default().to_owned();
-                table.columns.push(Column { name, kind, has_default: flag(2) || flag(5), is_key: flag(4) });
+                let has_default = flag(2) || flag(5);
+                table.columns.push(Column { name: text(0), kind, element, has_default, is_key: flag(4) });
             }
         }
         Ok(table)

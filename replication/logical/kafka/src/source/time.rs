@@ -20,14 +20,21 @@ const DATE_DIGITS_MAX: i128 = 99_991_231;
 /// The counts with which Debezium writes `infinity` and `-infinity`, in any unit.
 const INFINITIES: [(i64, &str); 2] =
     [(9_223_372_036_825_200_000, "infinity"), (-9_223_372_036_832_400_000, "-infinity")];
+/// The same for dates.
+const INFINITE_DAYS: [(i64, &str); 2] = [(-2_147_472_692, "infinity"), (-2_147_472_691, "-infinity")];
 
 fn text(time: Option<DateTime<Utc>>, format: &str) -> Result<Json> {
-    let time = time.filter(|time| time.year() > 0).ok_or_else(out_of_range)?;
-    // chrono puts a sign before years after 9999.
-    Ok(time.format(format).to_string().trim_start_matches('+').into())
+    let time = time.ok_or_else(out_of_range)?;
+    // chrono gives a sign to years after 9999, and counts 1 BC as the year 0.
+    let (is_common_era, year) = time.year_ce();
+    let text = time.format(&format.replace("%Y", &format!("{year:04}"))).to_string();
+    Ok(if is_common_era { text } else { text + " BC" }.into())
 }
 
 pub(super) fn date(days: i64) -> Result<Json> {
+    if let Some((_, name)) = INFINITE_DAYS.iter().find(|(own, _)| *own == days) {
+        return Ok((*name).into());
+    }
     text(days.checked_mul(SECONDS_PER_DAY).and_then(|seconds| DateTime::from_timestamp(seconds, 0)), "%Y-%m-%d")
 }
 
