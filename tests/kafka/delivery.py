@@ -172,6 +172,61 @@ def a_refusal_gives_its_remedy_and_can_disable_the_subscription():
 
 
 @check
+def a_topic_name_that_is_too_long_is_explained():
+    broker, publication = StrictBroker(), publish("я" * 31)
+    with subscription(broker.url + "t" * 60, "copy_data", publication):
+        sql(f"INSERT INTO {'я' * 31} VALUES (1)")
+        until_error("249 characters")
+
+
+@check
+def a_batch_that_has_grown_too_old_gets_a_new_timestamp():
+    broker, publication, deadline = StrictBroker(), publish("aged"), []
+    broker.before_max_ms = 3000
+    sql("INSERT INTO aged SELECT generate_series(1, 10)")
+
+    def store_without_an_answer(_):
+        deadline.append(time.monotonic() + 3.5)
+        return kafka.TIMED_OUT if time.monotonic() < deadline[0] else None
+
+    broker.fault = store_without_an_answer
+    with subscription(broker.url, "copy_data", publication):
+        until(STATUS, [("following", 10, 0)])
+        assert broker.seen[kafka.INVALID_TIMESTAMP] > 0
+        broker.skew_ms = -2 * broker.after_max_ms
+        sql("INSERT INTO aged VALUES (11)")
+        until_error("InvalidTimestamp", "clocks")
+        broker.skew_ms = 0
+        until(lambda: ids(broker, "aged"), list(range(1, 12)))
+
+
+@check
+def a_connection_that_the_broker_has_closed_as_idle_needs_no_new_worker():
+    broker, publication = StrictBroker(message_max=1000), publish("idle")
+    broker.idle_max = 1
+    sql("INSERT INTO idle VALUES (0)")
+    with subscription(broker.url, "dead_letter = 'idle_letter'", publication):
+        until(STATUS, [("following", 1, 0)])
+        time.sleep(2)
+        sql("INSERT INTO idle VALUES (1, noise(1, 6400))")
+        until(STATUS, [("following", 1, 1)])
+        equal(sql("SELECT errors FROM cairn_subscription"), [(0,)])
+
+
+@check
+def a_leader_that_has_missed_its_deposition_is_left():
+    old, new, publication = StrictBroker(), StrictBroker(), publish("deposed")
+    old.cluster = new.cluster = [old, new]
+    new.leader, new.logs, new.producers = old, old.logs, old.producers
+    sql("INSERT INTO deposed VALUES (0)")
+    with subscription(old.url, "copy_data", publication):
+        until(STATUS, [("following", 1, 0)])
+        new.leader, old.fault = new, lambda _: kafka.NOT_ENOUGH_REPLICAS
+        sql("INSERT INTO deposed VALUES (1)")
+        until(lambda: ids(new, "deposed"), [0, 1])
+
+
+@check
 def a_delayed_write_of_a_stopped_sink_is_fenced():
     broker, publication = StrictBroker(), publish("stock", "id int PRIMARY KEY, n int")
     broker.delayed = delayed = []

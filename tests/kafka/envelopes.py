@@ -186,13 +186,14 @@ def debeziums_events_apply_without_a_schema():
 @check
 def every_form_of_the_placeholder_keeps_the_value():
     codes, decimal = UNAVAILABLE.encode(), TYPES[0][1]
+    hundredfold = [encoded((100 * code).to_bytes(2, "big")) for code in codes]
     forms = [
         ("text[]", {}, [UNAVAILABLE]),
         ("bytea[]", {}, [encoded(codes)]),
         ("uuid[]", {}, [str(uuid.UUID(bytes=hashlib.md5(codes).digest(), version=3))]),
         ("int[]", {}, list(codes)),
         ("float8[]", {}, [float(code) for code in codes]),
-        ("numeric[]", {"type": "array", "items": decimal}, [encoded((100 * code).to_bytes(2, "big")) for code in codes]),
+        ("numeric[]", {"type": "array", "items": decimal}, hundredfold),
         ("numeric[]", {}, [{"scale": 0, "value": encoded(bytes([code]))} for code in codes]),
         ("jsonb", {}, {UNAVAILABLE: UNAVAILABLE}),
         ("jsonb", {}, json.dumps({UNAVAILABLE: UNAVAILABLE})),

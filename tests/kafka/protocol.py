@@ -4,6 +4,7 @@ import gzip
 import ssl
 import subprocess
 import tempfile
+import time
 
 from checks import check, equal, main
 from database import refusal, sql, subscription, until, until_error
@@ -137,6 +138,46 @@ def an_election_before_the_first_message_skips_none() -> None:
             until("SELECT lag FROM cairn_subscription", [(0,)])
             elect(broker, "X", "abcd")
             until_read("abcd")
+
+
+@check
+def a_leader_that_has_missed_its_deposition_is_left():
+    old, new = Broker([]), Broker([])
+    old.cluster = new.cluster = [old, new]
+    elect(old, "ab")
+    elect(new, "ab", "cd")
+    with reading(old.url):
+        until_read("abcd")
+        # The next metadata comes from the old leader again.
+        time.sleep(14)
+        elect(new, "ab", "cde")
+        until_read("abcde")
+        equal(sql("SELECT errors FROM cairn_subscription"), [(0,)])
+
+
+@check
+def a_broker_that_does_not_know_the_topic_yet_disables_nothing():
+    broker = Broker([batch(0, 0, {0: b"a"})])
+    with reading(broker.url, ", disable_on_error = true"):
+        until_read("a")
+        broker.unaware_answers = 3
+        until(lambda: broker.unaware_answers, 0)
+        broker.partitions[0].append(batch(1, 1, {1: b"b"}))
+        until_read("ab")
+
+
+@check
+def batches_above_the_size_limits_of_a_fetch_are_read_and_an_incomplete_one_is_reported():
+    large = batch(0, 0, {0: b"b" * (1 << 20)})
+    broker = Broker([batch(0, 0, {0: b"a"})])
+    broker.partitions += [[large], [large]]
+    with reading(broker.url):
+        until("SELECT count(*) FROM message", [(3,)])
+        broker.batches_per_fetch = 0
+        broker.partitions[0].append(batch(1, 1, {1: b"c"}))
+        until_error("incomplete batch at offset 1 of partition 0")
+        broker.batches_per_fetch = 1
+        until("SELECT count(*) FROM message", [(4,)])
 
 
 @check

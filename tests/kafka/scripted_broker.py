@@ -12,7 +12,8 @@ from base64 import b64decode, b64encode
 from struct import calcsize, pack, unpack
 
 TRANSACTIONAL, CONTROL, APPEND_TIME = 0x10, 0x20, 0x08
-FENCED_LEADER_EPOCH = 74
+UNKNOWN_PARTITION, INVALID_TOPIC, FENCED_LEADER_EPOCH = 3, 17, 74
+TOPIC_NAME_MAX = 249
 USER, PASSWORD = b"a,b", b"s@cret"
 
 
@@ -66,7 +67,12 @@ class Broker(socketserver.ThreadingTCPServer):
         super().__init__(("127.0.0.1", 0), handler or Connection)
         self.partitions, self.aborted, self.tls, self.mechanism = [batches], aborted, tls, mechanism
         self.earliest, self.batches_per_fetch, self.connections = 0, 100, 0
-        self.request_max = 104_857_600
+        # Kafka's `socket.request.max.bytes` and `connections.max.idle.ms`, the latter in seconds.
+        self.request_max, self.idle_max = 104_857_600, 600
+        # The brokers that this one reports, and the one of them that it takes for the leader.
+        self.cluster, self.leader = [self], self
+        # The answers to the next requests for metadata lack the topic.
+        self.unaware_answers = 0
         # If this is a number, the broker reports it and refuses requests for other epochs.
         self.leader_epoch = None
         self.url = f"kafka://127.0.0.1:{self.server_address[1]}/t"
@@ -79,6 +85,7 @@ class Connection(socketserver.BaseRequestHandler):
         self.is_logged_in, self.transcript = not self.server.mechanism, None
         self.has_epochs = self.server.leader_epoch is not None
         self.calls = self.offered()
+        self.request.settimeout(self.server.idle_max)
         try:
             stream = self.server.tls.wrap_socket(self.request, server_side=True) if self.server.tls else self.request
             requests = stream.makefile("rb")
@@ -91,7 +98,7 @@ class Connection(socketserver.BaseRequestHandler):
                 assert version == self.calls[key][0] and (self.is_logged_in or key > 3)
                 stream.sendall(blob(pack(">i", correlation) + self.calls[key][1]()))
         except OSError:
-            return  # The client has left.
+            return  # The client has left, or was idle.
 
     def offered(self):
         """Returns the version and the method of each request."""
@@ -111,14 +118,21 @@ class Connection(socketserver.BaseRequestHandler):
         return bytes(2) + array([pack(">hhh", key, version, version) for key, (version, _) in self.calls.items()])
 
     def metadata(self):
-        broker = pack(">i", 1) + string(b"127.0.0.1") + pack(">ih", self.server.server_address[1], -1)
-        partitions = self.partition_metadata()
-        topic = pack(">h", 0 if partitions else 3) + string(b"t") + b"\0" + array(partitions)
-        return bytes(4) + array([broker]) + string(b"scripted") + pack(">i", 1) + array([topic])
+        ports = enumerate(broker.server_address[1] for broker in self.server.cluster)
+        brokers = [pack(">i", node) + string(b"127.0.0.1") + pack(">ih", port, -1) for node, port in ports]
+        name = self.body.read(*self.take(">h")) if self.take(">i") == (1,) else b""
+        partitions = [] if self.server.unaware_answers else self.partition_metadata()
+        self.server.unaware_answers = max(0, self.server.unaware_answers - 1)
+        code = INVALID_TOPIC if len(name) > TOPIC_NAME_MAX else 0 if partitions else UNKNOWN_PARTITION
+        topic = pack(">h", code) + string(name) + b"\0" + array(partitions)
+        return bytes(4) + array(brokers) + string(b"scripted") + pack(">i", 0) + array([topic])
+
+    def leader(self):
+        return self.server.cluster.index(self.server.leader)
 
     def partition_metadata(self):
         replicas = pack(">iiii", self.server.leader_epoch, 0, 0, 0) if self.has_epochs else bytes(8)
-        return [pack(">hii", 0, index, 1) + replicas for index in range(len(self.server.partitions))]
+        return [pack(">hii", 0, index, self.leader()) + replicas for index in range(len(self.server.partitions))]
 
     def list_offsets(self):
         partition, edge = self.take(">16xiq")
@@ -126,16 +140,21 @@ class Connection(socketserver.BaseRequestHandler):
         return bytes(4) + array([string(b"t") + array([pack(">ihqq", partition, 0, -1, offset)])])
 
     def fetch(self):
-        wait, isolation, count = self.take(">4xi8xb7xi")
+        wait, self.room, isolation, count = self.take(">4xi4xib7xi")
+        self.has_records = False
         assert isolation == 1
         time.sleep(wait / 1000)
-        return bytes(4) + array([string(b"t") + array([self.partition(*self.take(">iq4x")) for _ in range(count)])])
+        return bytes(4) + array([string(b"t") + array([self.partition(*self.take(">iqi")) for _ in range(count)])])
 
-    def partition(self, index, offset):
+    def partition(self, index, offset, size_max):
         end, limit = self.end(index), self.server.batches_per_fetch
         batches = [data for last, data in self.server.partitions[index] if last >= offset]
         aborted = [pack(">qq", producer, first) for producer, first, last in self.server.aborted if last >= offset]
         records = b"".join(batches[:limit]) + b"".join(batches[limit:])[:30]
+        # Only the first batch of a response may exceed the size limits. A later one that does is left out (KIP-74).
+        size_max, first = max(0, min(size_max, self.room)), len(batches[0]) if batches else 0
+        records = b"" if self.has_records and first > size_max else records[: max(size_max, first)]
+        self.room, self.has_records = self.room - len(records), self.has_records or bool(records)
         return (
             pack(">ihqq", index, not self.server.earliest <= offset <= end, end, end) + array(aborted) + blob(records)
         )

@@ -1,5 +1,6 @@
 """A broker that stores produced batches under Kafka's rules, which librdkafka's mock cluster does not enforce: the
-sizes of batches and requests, quotas, producer epochs and sequence numbers. It can also fail a write or lose a leader.
+sizes of batches and requests, timestamps, quotas, producer epochs and sequence numbers. It can also fail a write or
+lose a leader.
 """
 
 import gzip
@@ -11,11 +12,11 @@ import time
 from collections import Counter, defaultdict, deque
 from struct import pack, unpack
 
-from scripted_broker import Broker, Connection, array, string
+from scripted_broker import UNKNOWN_PARTITION, Broker, Connection, array, string
 
 LEADER_NOT_AVAILABLE, NOT_LEADER, TIMED_OUT, MESSAGE_TOO_LARGE, NOT_ENOUGH_REPLICAS = 5, 6, 7, 10, 19
 NOT_ENOUGH_REPLICAS_AFTER_APPEND, NOT_AUTHORIZED, OUT_OF_ORDER, INVALID_EPOCH, STORAGE_ERROR = 20, 29, 45, 47, 56
-UNKNOWN_PARTITION, UNKNOWN_PRODUCER, INVALID_RECORD = 3, 59, 87
+INVALID_TIMESTAMP, UNKNOWN_PRODUCER, INVALID_RECORD = 32, 59, 87
 # A fault that stores the batch, and then closes the connection.
 NO_ANSWER = "no answer"
 AFTER_APPEND = {TIMED_OUT, NOT_ENOUGH_REPLICAS_AFTER_APPEND, NO_ANSWER}
@@ -55,6 +56,8 @@ class StrictBroker(Broker):
     def __init__(self, partitions=1, message_max=1_048_588, request_max=104_857_600):
         self.count, self.message_max, self.throttle_ms, self.is_compacted = partitions, message_max, 0, False
         self.leaderless, self.producer_ids, self.lock = set(), itertools.count(100), threading.Lock()
+        # The topic's `message.timestamp.before.max.ms` and `after.max.ms`, and how far the broker's clock is ahead.
+        self.before_max_ms, self.after_max_ms, self.skew_ms = 2**63 - 1, 3_600_000, 0
         # The messages of each topic, and the epoch and last five batches of each producer in each partition.
         self.logs, self.producers = defaultdict(list), {}
         # This is called with each batch's topic, and returns an error code, `NO_ANSWER` or nothing.
@@ -70,8 +73,8 @@ class StrictBroker(Broker):
         return [json.loads(value) for _, value in self.logs[f"t.public.{table}"] if value]
 
     def append(self, topic, partition, records):
-        """Returns the error code. Like Kafka, it checks the size before it looks for a duplicate."""
-        if partition in self.leaderless:
+        """Returns the error code. Like Kafka, it checks the size and the messages before it looks for a duplicate."""
+        if partition in self.leaderless or self.leader is not self:
             return NOT_LEADER
         if partition >= self.count:
             return UNKNOWN_PARTITION
@@ -80,6 +83,9 @@ class StrictBroker(Broker):
         (producer, epoch, first), messages = unpack(">qhi", records[43:57]), decode(records)
         if self.is_compacted and any(key is None for key, _ in messages):
             return INVALID_RECORD
+        ages = [time.time() * 1000 + self.skew_ms - timestamp for timestamp in unpack(">qq", records[27:43])]
+        if not all(-self.after_max_ms <= age <= self.before_max_ms for age in ages):
+            return INVALID_TIMESTAMP
         sequences = (first, first + len(messages) - 1)
         known, recent = self.producers.get((topic, partition, producer), (None, ()))
         if known is not None and epoch < known:
@@ -101,9 +107,8 @@ class StrictConnection(Connection):
         return {0: (7, self.produce), 3: (4, self.metadata), 18: (0, self.versions), 22: (0, self.init_producer_id)}
 
     def partition_metadata(self):
-        leaders = [
-            (LEADER_NOT_AVAILABLE, -1) if n in self.server.leaderless else (0, 1) for n in range(self.server.count)
-        ]
+        present, absent = (0, self.leader()), (LEADER_NOT_AVAILABLE, -1)
+        leaders = [absent if n in self.server.leaderless else present for n in range(self.server.count)]
         return [pack(">hii", code, index, leader) + bytes(8) for index, (code, leader) in enumerate(leaders)]
 
     def init_producer_id(self):

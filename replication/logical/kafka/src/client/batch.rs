@@ -51,6 +51,12 @@ impl Batches {
         Self { input, upcoming: aborted, aborting: HashSet::new() }
     }
 
+    /// Returns the length of the next batch. A broker cuts the last one off at the size limit of the request.
+    pub(super) fn next_length(&self) -> Option<usize> {
+        let length = BODY_AT + self.input.get(LENGTH_AT..BODY_AT)?.get_u32() as usize;
+        (length <= self.input.len()).then_some(length)
+    }
+
     fn committed_messages(&mut self, batch: Bytes, end: i64) -> Result<Vec<Message>, String> {
         while let Some(begun) = self.upcoming.pop_if(|transaction| transaction.first_offset < end) {
             self.aborting.insert(begun.producer_id.0);
@@ -94,11 +100,7 @@ impl Iterator for Batches {
     type Item = Batch;
 
     fn next(&mut self) -> Option<Batch> {
-        let length = BODY_AT + self.input.get(LENGTH_AT..BODY_AT)?.get_u32() as usize;
-        // A broker cuts the last batch off at the size limit of the request.
-        if length > self.input.len() {
-            return None;
-        }
+        let length = self.next_length()?;
         let batch = self.input.split_to(length);
         let first = (&batch[..]).get_i64();
         if length < HEADER_BYTES || batch[VERSION_AT] != 2 {

@@ -74,6 +74,9 @@ impl<T: Read + Write + Send> Stream for T {}
 pub(super) struct Broker<'a> {
     endpoint: Endpoint,
     stream: Box<dyn Stream + 'a>,
+    /// The socket under `stream`.
+    socket: TcpStream,
+    awaits_response: bool,
     versions: Vec<ApiVersion>,
     /// The correlation ID and version of the last request.
     sent: (i32, i16),
@@ -85,13 +88,15 @@ pub(super) struct Broker<'a> {
 impl<'a> Broker<'a> {
     /// Connects and logs in.
     pub(super) fn connect(endpoint: &Endpoint, address: &Address, interrupt: Interrupt<'a>) -> Result<Self> {
-        let stream = open(endpoint, address, interrupt.clone()).map_err(|cause| {
+        let (stream, socket) = open(endpoint, address, interrupt.clone()).map_err(|cause| {
             Error::new(CONNECTION_FAILURE, format!("could not connect to Kafka broker {endpoint}: {cause}"))
         })?;
         let versions = vec![ApiVersion::default().with_api_key(ApiKey::ApiVersions as i16)];
         let mut broker = Self {
             endpoint: endpoint.clone(),
             stream,
+            socket,
+            awaits_response: false,
             versions,
             sent: (0, 0),
             throttled_until: Instant::now(),
@@ -106,6 +111,17 @@ impl<'a> Broker<'a> {
             sasl::log_in(&mut broker, credentials)?;
         }
         Ok(broker)
+    }
+
+    /// Returns whether the broker has closed the connection between two requests, as it does after
+    /// `connections.max.idle.ms`. With TLS, it sends an alert first.
+    pub(super) fn is_closed(&self) -> bool {
+        let is_silent = || {
+            self.socket.set_nonblocking(true)?;
+            let is_silent = self.socket.peek(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
+            self.socket.set_nonblocking(false).map(|()| is_silent)
+        };
+        !self.awaits_response && !is_silent().unwrap_or(false)
     }
 
     pub(super) fn call<R: Request>(&mut self, request: &R) -> Result<R::Response> {
@@ -136,6 +152,7 @@ impl<'a> Broker<'a> {
         encoded.map_err(|cause| Error::new("54000", format!("could not encode a Kafka request: {cause}")))?;
         let length = (frame.len() - 4) as u32;
         frame[..4].copy_from_slice(&length.to_be_bytes());
+        self.awaits_response = true;
         self.stream.write_all(&frame).and_then(|()| self.stream.flush()).map_err(|cause| self.lost(&cause))
     }
 
@@ -149,6 +166,7 @@ impl<'a> Broker<'a> {
         }
         let mut frame = vec![0; length as usize];
         self.stream.read_exact(&mut frame).map_err(|cause| self.lost(&cause))?;
+        self.awaits_response = false;
         let (mut frame, (correlation, version)) = (Bytes::from(frame), self.sent);
         let header =
             ResponseHeader::decode(&mut frame, R::Response::header_version(version)).map_err(protocol_error)?;
@@ -171,7 +189,12 @@ impl<'a> Broker<'a> {
     }
 }
 
-fn open<'a>(endpoint: &Endpoint, address: &Address, interrupt: Interrupt<'a>) -> io::Result<Box<dyn Stream + 'a>> {
+/// Returns the stream, and a second handle for its socket.
+fn open<'a>(
+    endpoint: &Endpoint,
+    address: &Address,
+    interrupt: Interrupt<'a>,
+) -> io::Result<(Box<dyn Stream + 'a>, TcpStream)> {
     let mut connected = Err(io::Error::other("no address was tried"));
     for candidate in (endpoint.host.as_str(), endpoint.port).to_socket_addrs()?.take_while(|_| !interrupt()) {
         connected = connected.or_else(|_| TcpStream::connect_timeout(&candidate, CONNECT_TIMEOUT));
@@ -180,9 +203,10 @@ fn open<'a>(endpoint: &Endpoint, address: &Address, interrupt: Interrupt<'a>) ->
     stream.set_nodelay(true)?;
     stream.set_read_timeout(Some(POLL_INTERVAL))?;
     stream.set_write_timeout(Some(POLL_INTERVAL))?;
+    let handle = stream.try_clone()?;
     let mut socket = Socket { stream, interrupt };
     if !address.uses_tls {
-        return Ok(Box::new(socket));
+        return Ok((Box::new(socket), handle));
     }
     let name = ServerName::try_from(endpoint.host.clone()).map_err(io::Error::other)?;
     let settings = Arc::new(verifying_tls_config(address.root_cert.clone())?);
@@ -190,7 +214,7 @@ fn open<'a>(endpoint: &Endpoint, address: &Address, interrupt: Interrupt<'a>) ->
     while tls.is_handshaking() {
         tls.complete_io(&mut socket)?;
     }
-    Ok(Box::new(StreamOwned::new(tls, socket)))
+    Ok((Box::new(StreamOwned::new(tls, socket)), handle))
 }
 
 /// A socket whose waits can be interrupted.

@@ -1,7 +1,7 @@
 //! The brokers of a Kafka cluster: their connections, and which of them leads each partition.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use cairn_client::{Error, Result};
@@ -24,6 +24,8 @@ use super::{
 
 pub(super) const READ_COMMITTED: i8 = 1;
 pub(super) const NO_EPOCH: i32 = -1;
+/// The SQLSTATE of a topic that does not exist.
+pub(super) const UNKNOWN_TOPIC: &str = "42704";
 
 /// An end of a partition, with its code in a ListOffsets request.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -59,6 +61,12 @@ impl Topic {
         .with_hint("The stored offsets do not apply to it. Drop the subscription and create it again."))
     }
 
+    /// Returns whether this metadata lacks a partition or an election that `other` has.
+    pub(super) fn is_older_than(&self, other: &Self) -> bool {
+        self.epochs.len() < other.epochs.len()
+            || self.epochs.iter().zip(&other.epochs).any(|(own, other)| (0..*other).contains(own))
+    }
+
     pub(super) fn epoch(&self, partition: i32) -> i32 {
         self.epochs.get(partition as usize).copied().unwrap_or(NO_EPOCH)
     }
@@ -76,6 +84,10 @@ pub(crate) struct Cluster<'a> {
     connections: BTreeMap<Endpoint, Broker<'a>>,
     /// The brokers in the latest metadata.
     brokers: BTreeMap<i32, Endpoint>,
+    /// The broker that [`Self::call_any`] asks first.
+    preferred: Option<Endpoint>,
+    /// The number of calls of [`Self::prefer_next_broker`].
+    turns: usize,
     /// The cluster ID, which is empty if the brokers report none.
     pub(crate) id: String,
 }
@@ -83,11 +95,18 @@ pub(crate) struct Cluster<'a> {
 impl<'a> Cluster<'a> {
     /// Connects to the first bootstrap broker that answers.
     pub(crate) fn connect(address: &'a Address, interrupt: Interrupt<'a>) -> Result<Self> {
+        let (connections, brokers) = (BTreeMap::new(), BTreeMap::new());
         let mut cluster =
-            Self { address, interrupt, connections: BTreeMap::new(), brokers: BTreeMap::new(), id: String::new() };
+            Self { address, interrupt, connections, brokers, preferred: None, turns: 0, id: String::new() };
         let metadata = cluster.call_any(&MetadataRequest::default().with_topics(Some(Vec::new())))?;
         cluster.id = metadata.cluster_id.map(|id| id.to_string()).unwrap_or_default();
         Ok(cluster)
+    }
+
+    /// Takes the next metadata from another broker. One that has lost its controller keeps answering, with old leaders.
+    pub(super) fn prefer_next_broker(&mut self) {
+        self.turns += 1;
+        self.preferred = self.brokers.values().nth(self.turns % self.brokers.len().max(1)).cloned();
     }
 
     /// Reads a topic's metadata. With `create`, brokers that are configured to do so create a missing topic.
@@ -103,12 +122,20 @@ impl<'a> Cluster<'a> {
         let topic = response.topics.first().ok_or_else(|| protocol_error("the metadata lacks the topic"))?;
         if topic.error_code == ResponseError::UnknownTopicOrPartition.code() {
             // Brokers give the same answer while they create the topic.
-            let state = if create { CONNECTION_FAILURE } else { "42704" };
+            let state = if create { CONNECTION_FAILURE } else { UNKNOWN_TOPIC };
             return Err(
                 Error::new(state, format!("Kafka topic \"{name}\" does not exist")).with_hint("Create the topic.")
             );
         }
-        check_code(topic.error_code, format_args!("look up topic \"{name}\""))?;
+        check_code(topic.error_code, format_args!("look up topic \"{name}\"")).map_err(|error| {
+            match topic.error_code == ResponseError::InvalidTopicException.code() {
+                true => error.with_hint(
+                    "A topic's name has at most 249 characters, and must differ from the others in more than dots and \
+                     underscores. Create the subscription again with other names.",
+                ),
+                false => error,
+            }
+        })?;
         let mut leaders = vec![None; topic.partitions.len().max(1)];
         let mut epochs = vec![NO_EPOCH; leaders.len()];
         for partition in &topic.partitions {
@@ -187,6 +214,9 @@ impl<'a> Cluster<'a> {
         endpoint: &Endpoint,
         work: impl FnOnce(&mut Broker<'a>) -> Result<T>,
     ) -> Result<T> {
+        if self.connections.get(endpoint).is_some_and(Broker::is_closed) {
+            self.connections.remove(endpoint);
+        }
         let broker = match self.connections.entry(endpoint.clone()) {
             Entry::Occupied(open) => open.into_mut(),
             Entry::Vacant(entry) => entry.insert(Broker::connect(endpoint, self.address, self.interrupt.clone())?),
@@ -198,14 +228,17 @@ impl<'a> Cluster<'a> {
         result
     }
 
-    /// Sends a request that any broker can answer, preferring open connections.
+    /// Sends a request that any broker can answer. After the preferred broker, it tries those with open connections.
     pub(super) fn call_any<R: Request>(&mut self, request: &R) -> Result<R::Response> {
-        let candidates = self.connections.keys().chain(self.brokers.values()).chain(&self.address.bootstrap);
-        let candidates: Vec<Endpoint> = candidates.cloned().collect();
+        let known = self.preferred.iter().chain(self.connections.keys()).chain(self.brokers.values());
+        let mut seen = BTreeSet::new();
+        let candidates: Vec<Endpoint> =
+            known.chain(&self.address.bootstrap).filter(|own| seen.insert(*own)).cloned().collect();
         let mut result = Err(Error::new(CONNECTION_FAILURE, "no Kafka broker is known"));
         for endpoint in &candidates {
             result = self.with_broker(endpoint, |broker| broker.call(request));
             if !result.as_ref().is_err_and(is_transient) {
+                self.preferred = Some(endpoint.clone());
                 break;
             }
         }

@@ -15,10 +15,10 @@ use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use super::address::Endpoint;
 use super::batch::Batches;
 use super::broker::Request;
-use super::cluster::{Cluster, Edge, READ_COMMITTED, Topic};
+use super::cluster::{Cluster, Edge, READ_COMMITTED, Topic, UNKNOWN_TOPIC};
 use super::epochs::Epochs;
 use super::record::Message;
-use super::{ATTEMPTS, CONNECTION_FAILURE, PAUSE, check_code, is_transient, protocol_error};
+use super::{ATTEMPTS, CONNECTION_FAILURE, OTHER_ERROR, PAUSE, check_code, is_transient, protocol_error};
 use crate::options::skip_hint;
 
 const PARTITION_BYTES: i32 = 1 << 20;
@@ -27,6 +27,8 @@ const BROKER_BYTES: i32 = 4 << 20;
 const IDLE_WAIT_MS: i32 = 100;
 /// How often the consumer looks for new partitions.
 const METADATA_AGE_MAX: Duration = Duration::from_secs(3);
+/// How long it takes its metadata from one broker.
+const BROKER_TURN: Duration = Duration::from_secs(10);
 /// Later versions of Fetch identify a topic by its ID.
 const LAST_VERSION_WITH_NAMES: i16 = 12;
 
@@ -47,6 +49,8 @@ pub(crate) struct Consumer<'a> {
     cluster: Cluster<'a>,
     topic: Topic,
     refreshed: Instant,
+    /// When the consumer last turned to another broker for metadata.
+    turned: Instant,
     /// The next offsets to return.
     positions: Offsets,
     /// The epochs of the batches before those offsets, where known.
@@ -73,6 +77,7 @@ impl<'a> Consumer<'a> {
             cluster,
             topic,
             refreshed,
+            turned: refreshed,
             positions,
             epochs,
             validated,
@@ -110,7 +115,9 @@ impl<'a> Consumer<'a> {
         self.rounds += 1;
         self.is_idle = self.received.is_empty();
         self.failures = if errors.is_empty() { 0 } else { self.failures + 1 };
-        errors.into_iter().find(|error| !is_transient(error) || self.failures > ATTEMPTS).map_or(Ok(()), Err)
+        // A broker that has just started may not know the topic yet. The Java consumer retries unknown errors too.
+        let may_pass = |error: &Error| is_transient(error) || matches!(error.code(), UNKNOWN_TOPIC | OTHER_ERROR);
+        errors.into_iter().find(|error| !may_pass(error) || self.failures > ATTEMPTS).map_or(Ok(()), Err)
     }
 
     /// Decodes the next batch that has been received.
@@ -139,9 +146,17 @@ impl<'a> Consumer<'a> {
 
     fn refresh(&mut self) -> Result<()> {
         if self.failures > 0 || self.refreshed.elapsed() > METADATA_AGE_MAX {
+            // A deposed leader without a controller answers every fetch, with neither messages nor an error.
+            if self.failures > 0 || self.turned.elapsed() > BROKER_TURN {
+                self.cluster.prefer_next_broker();
+                self.turned = Instant::now();
+            }
             let topic = self.cluster.topic(&self.topic.name.0, false)?;
             topic.check_id(self.topic.id)?;
-            (self.topic, self.refreshed) = (topic, Instant::now());
+            self.refreshed = Instant::now();
+            if !topic.is_older_than(&self.topic) {
+                self.topic = topic;
+            }
         }
         for partition in self.topic.partitions() {
             if let Entry::Vacant(position) = self.positions.entry(partition) {
@@ -261,8 +276,16 @@ impl<'a> Consumer<'a> {
             }
             self.ends.insert(partition, data.last_stable_offset);
             if let Some(records) = data.records.filter(|records| !records.is_empty()) {
-                self.received
-                    .push_back((partition, Batches::new(records, data.aborted_transactions.unwrap_or_default())));
+                let batches = Batches::new(records, data.aborted_transactions.unwrap_or_default());
+                if batches.next_length().is_some() {
+                    self.received.push_back((partition, batches));
+                    continue;
+                }
+                // The size limits of a request never cut off the first batch (KIP-74).
+                let position = self.positions[&partition];
+                let message =
+                    format!("the broker sent an incomplete batch at offset {position} of partition {partition}");
+                errors.push(Error::new(CONNECTION_FAILURE, message).with_hint("Check the broker's log segments."));
             }
         }
     }

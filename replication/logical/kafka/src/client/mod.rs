@@ -38,6 +38,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 const CONNECTION_FAILURE: &str = "08006";
 const TOO_LARGE: &str = "54000";
+/// The SQLSTATE of an error code that has no other.
+const OTHER_ERROR: &str = "58000";
 
 /// The SQLSTATE of a write whose producer ID or epoch the broker does not accept.
 pub(crate) const PRODUCER_REFUSED: &str = "58K01";
@@ -74,7 +76,7 @@ fn check_code(code: i16, action: impl Display) -> Result<()> {
         | ResponseError::UnknownProducerId
         | ResponseError::OutOfOrderSequenceNumber => PRODUCER_REFUSED,
         _ if error.is_retriable() => CONNECTION_FAILURE,
-        _ => "58000",
+        _ => OTHER_ERROR,
     };
     Err(Error::new(state, format!("could not {action}: the Kafka broker answered {error} ({code})")))
 }

@@ -141,7 +141,12 @@ impl<'a> Producer<'a> {
         if let Some(topic) = self.topics.get(name) {
             return Ok(topic.queues.len());
         }
-        let topic = self.sender.retry(|sender, _| sender.cluster.topic(name, true))?;
+        let topic = self.sender.retry(|sender, has_failed| {
+            if has_failed {
+                sender.cluster.prefer_next_broker();
+            }
+            sender.cluster.topic(name, true)
+        })?;
         let queues: Vec<Queue> = topic.partitions().map(|_| Queue::default()).collect();
         let count = queues.len();
         self.topics.insert(name.to_owned(), TopicQueues { topic, queues, bytes: 0, batch_bytes_max: TOPIC_BYTES });
@@ -167,6 +172,7 @@ impl Sender<'_> {
         while topic.queues.iter().any(|queue| !queue.messages.is_empty()) {
             self.retry(|sender, has_failed| {
                 if has_failed {
+                    sender.cluster.prefer_next_broker();
                     topic.topic = sender.cluster.topic(&topic.topic.name.0, true)?;
                 }
                 if topic.topic.partitions().len() < topic.queues.len() {
@@ -292,6 +298,13 @@ impl Sender<'_> {
             }
             Some(ResponseError::InvalidRecord) => {
                 Err(error.with_hint("A compacted topic needs a table with a primary key or a replica identity index."))
+            }
+            // The messages may have grown too old for the topic while they waited.
+            Some(ResponseError::InvalidTimestamp) => {
+                let was_restamped = queue.in_flight.as_ref().is_some_and(|batch| batch.is_restamped);
+                queue.restamp(chrono::Utc::now().timestamp_millis(), self.identity, self.settings.compression)?;
+                let hint = "Check the clocks, and the topic's message.timestamp.before.max.ms and after.max.ms.";
+                if was_restamped { Err(error.with_hint(hint)) } else { Ok(()) }
             }
             Some(ResponseError::UnsupportedCompressionType) => {
                 Err(error.with_hint("Change the subscription's compression."))

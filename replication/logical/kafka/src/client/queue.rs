@@ -34,6 +34,8 @@ pub(super) struct Batch {
     pub(super) bytes: usize,
     /// The attempts that a broker may have stored without saying so.
     pub(super) unanswered: u32,
+    /// Whether [`Queue::restamp`] has encoded it.
+    pub(super) is_restamped: bool,
 }
 
 #[derive(Default)]
@@ -52,6 +54,16 @@ impl Queue {
             None => self.encode(identity, compression, bytes_max)?,
         };
         Ok(self.in_flight.insert(batch))
+    }
+
+    /// Gives all messages a new timestamp. The batch in flight keeps its sequence numbers, as a broker may have it.
+    pub(super) fn restamp(&mut self, timestamp: i64, identity: Identity, compression: Compression) -> Result<()> {
+        self.messages.iter_mut().for_each(|message| message.timestamp = timestamp);
+        let Some(old) = &self.in_flight else { return Ok(()) };
+        let new = self.encode(identity, compression, old.bytes)?;
+        assert_eq!(new.count, old.count);
+        self.in_flight = Some(Batch { unanswered: old.unanswered, is_restamped: true, ..new });
+        Ok(())
     }
 
     /// Removes the messages of the batch in flight.
@@ -91,6 +103,6 @@ impl Queue {
         };
         RecordBatchEncoder::encode_with_custom_compression(&mut encoded, &records, &options, Some(compressor))
             .map_err(|cause| Error::new("54000", format!("could not encode Kafka messages: {cause}")))?;
-        Ok(Batch { encoded: encoded.freeze(), count: records.len(), bytes, unanswered: 0 })
+        Ok(Batch { encoded: encoded.freeze(), count: records.len(), bytes, unanswered: 0, is_restamped: false })
     }
 }
