@@ -215,7 +215,7 @@ api:
 fmt:
 	cargo fmt --all --check
 
-TYPED_SCRIPTS := scripts/async-copies scripts/postgres-suite scripts/slow-queries
+TYPED_SCRIPTS := scripts/async-copies scripts/postgres-suite scripts/slow-queries scripts/slow_queries
 
 ruff:
 	@scripts/install-tools api

@@ -56,3 +56,16 @@ CREATE INDEX ON issue_label (issue_id, label_id);
 CREATE INDEX ON issue_label (label_id);
 CREATE INDEX ON job (queue, priority, id) WHERE state = 'ready';
 CREATE INDEX ON job (state, created);
+
+-- The keys are deferred, as Django declares them, so that any row can be deleted in a transaction that rolls back.
+ALTER TABLE person ADD FOREIGN KEY (org_id) REFERENCES org INITIALLY DEFERRED;
+ALTER TABLE project ADD FOREIGN KEY (org_id) REFERENCES org INITIALLY DEFERRED;
+ALTER TABLE project ADD FOREIGN KEY (parent_id) REFERENCES project INITIALLY DEFERRED;
+ALTER TABLE issue ADD FOREIGN KEY (project_id) REFERENCES project INITIALLY DEFERRED;
+ALTER TABLE issue ADD FOREIGN KEY (author_id) REFERENCES person INITIALLY DEFERRED;
+ALTER TABLE issue ADD FOREIGN KEY (assignee_id) REFERENCES person INITIALLY DEFERRED;
+ALTER TABLE note ADD FOREIGN KEY (issue_id) REFERENCES issue INITIALLY DEFERRED;
+ALTER TABLE note ADD FOREIGN KEY (author_id) REFERENCES person INITIALLY DEFERRED;
+ALTER TABLE issue_label ADD FOREIGN KEY (issue_id) REFERENCES issue INITIALLY DEFERRED;
+ALTER TABLE issue_label ADD FOREIGN KEY (label_id) REFERENCES label INITIALLY DEFERRED;
+ALTER TABLE job ADD FOREIGN KEY (issue_id) REFERENCES issue INITIALLY DEFERRED;
