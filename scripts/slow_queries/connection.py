@@ -1,10 +1,14 @@
 """A client for the simple query protocol."""
 
+import contextlib
+import os
 import socket
 import struct
 import sys
 import time
 from dataclasses import dataclass
+
+IDLE_SECONDS_MAX = 0.05
 
 
 @dataclass
@@ -60,6 +64,18 @@ class Connection:
         """Returns the only column of a statement that must succeed."""
         return [row[6:].decode() for row in self.require(sql)]
 
+    def is_running(self) -> bool:
+        """Returns whether a thread of the server is running or runnable."""
+        for thread in os.listdir(f"/proc/{self.pid}/task"):
+            with contextlib.suppress(OSError), open(f"/proc/{self.pid}/task/{thread}/stat", "rb", buffering=0) as stat:
+                if b") R " in stat.read(100):
+                    return True
+        return False
+
     def cpu_ms(self) -> float:
+        # The clock of another process lacks the time of its running threads since the last timer tick.
+        deadline = time.monotonic() + IDLE_SECONDS_MAX
+        while self.is_running() and time.monotonic() < deadline:
+            time.sleep(0.0001)
         # This is the clock that Linux's clock_getcpuclockid returns.
         return time.clock_gettime(~self.pid << 3 | 2) * 1000
