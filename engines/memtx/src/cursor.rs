@@ -71,6 +71,8 @@ impl SpaceCursor {
     pub(crate) fn new(space: Arc<Space>, range: KeyRange<'_>, at: Timestamp, direction: Direction) -> Self {
         let (from, to) = match direction {
             Direction::Forward => (range.start, range.end),
+            // No key is below the empty one, and `memcmp` can be very slow on the dangling pointer of an empty `Vec`.
+            Direction::Backward if matches!(range.start, Bound::Included([])) => (range.end, Bound::Unbounded),
             Direction::Backward => (range.end, range.start),
         };
         Self {
