@@ -55,6 +55,10 @@ fn check_estimates(client: &mut Client) {
         "queue in (5, 6, 7, 8)",
         "state <> 'a = b AND c = d'",
         "state like 'arch%'",
+        "state like '%chi%'",
+        "state not ilike '%PE%'",
+        "upper(state) like upper('%chi%')",
+        "note like '%y'",
         "id < 10",
         "at between 3000 and 3300",
         "note is null",
@@ -161,6 +165,103 @@ fn plans_follow_skewed_and_correlated_values() {
         check_comparisons_with_null(&mut client);
         check_explain_execute(&mut client);
     }
+}
+
+/// Adds 1,000 people, of whom each owns ten tickets by `at`, and watches three.
+fn create_people(client: &mut Client) {
+    create_tickets(client, "memtx");
+    client.ok("create table person (id int primary key, name text unique, team int);
+         insert into person select i, md5(i::text), i % 50 from generate_series(1, 1000) i;
+         create table watch (person int, ticket int, primary key (ticket, person)); create index on watch (person);
+         insert into watch select 1 + i % 1000, i from generate_series(1, 3000) i;
+         alter table ticket add owner int; update ticket set owner = 1 + id % 1000; create index on ticket (owner)");
+    client.ok("analyze");
+    client.ok("set cairn.executor = short");
+}
+
+fn plan_text(client: &mut Client, query: &str) -> String {
+    client.ok(&format!("explain {query}")).text()
+}
+
+#[test]
+fn a_join_starts_with_its_selective_condition() {
+    let server = Server::start(&[]);
+    let client = &mut server.connect();
+    create_people(client);
+    // A write has no second plan that could correct its estimates.
+    for condition in ["p.name like '%c4ca4%'", "p.name ilike '%C4CA4%'", "p.id in (998, 999)", "p.id between 7 and 8"] {
+        let page =
+            format!("select t.id from ticket t join person p on p.id = t.owner where {condition} order by 1 limit 25");
+        let (_, read) = counted(client, &format!("update ticket set city = city where id in ({page})"));
+        assert!(read <= 60, "{page} read {read} rows");
+    }
+    let watched = "select from ticket t join person p on p.team = t.city
+                   join watch w on (w.person, w.ticket) = (p.id, t.id)";
+    assert!(estimate(client, watched) < 3_000.0);
+    let joined = "select from ticket t join person p on p.id = t.city where p.id = 99";
+    assert!(estimate(client, joined) < 100.0, "the constant also restricts the column without an index");
+}
+
+#[test]
+fn an_or_does_not_hide_the_cost_of_an_index() {
+    let server = Server::start(&[]);
+    let client = &mut server.connect();
+    create_people(client);
+    assert_reads(
+        client,
+        "select count(*) from person p join ticket t on t.city = p.id where p.team < 9 or t.id = 5",
+        10_000,
+    );
+    let listed = "select count(name) from person where id = 1 or id in (select owner from ticket where city < 9)";
+    assert_reads(client, listed, 10_000);
+    let few = "select count(note) from ticket where id = 1 or id in (select id from person where team = 3)";
+    assert_reads(client, few, 21);
+}
+
+#[test]
+fn a_scan_replaces_lookups_of_most_rows() {
+    let server = Server::start(&[]);
+    let client = &mut server.connect();
+    create_people(client);
+    client.ok("prepare since (int) as select sum(city) from ticket where at > $1;
+         prepare named (text) as select count(team) from person where name like $1");
+    for (query, is_scan) in [
+        ("execute since (3000)", true),
+        ("execute since (29000)", false),
+        ("select city from ticket where at > 9000 limit 1", false),
+        ("select city from ticket where at > 9000 order by at", false),
+        ("update ticket set city = 0 where at > 3000", false),
+        ("execute named ('%c4ca')", true),
+        ("execute named ('c4ca%')", false),
+    ] {
+        let plan = plan_text(client, query);
+        assert_eq!(plan.contains("Seq Scan"), is_scan, "{query}: {plan}");
+    }
+    let unwatched =
+        "select count(*) from ticket t left join watch w on w.ticket = t.id and w.person < 3 where w is null";
+    assert!(plan_text(client, unwatched).contains("Hash Left Join"));
+    assert_reads(client, unwatched, 10_000);
+}
+
+#[test]
+fn a_query_that_cannot_have_rows_reads_none() {
+    let server = Server::start(&[]);
+    let client = &mut server.connect();
+    create_people(client);
+    let annotated = "select sum((select count(*) from ticket t where t.owner = p.id and t.owner = 5)) from person p";
+    assert_reads(client, annotated, 10);
+    client.ok(
+        "reset cairn.executor; prepare twice (int, int) as select count(*) from ticket where city = $1 and city = $2",
+    );
+    for (values, answer, read) in [("1, 2", "0", 0), ("1, 1", "715", 10_000), ("1, null", "0", 0), ("2, 1", "0", 0)] {
+        let found = counted(client, &format!("execute twice ({values})"));
+        assert!(found.0 == answer && found.1 <= 2 * read, "{values}: {found:?}");
+    }
+    client.ok("create table big as select i % 1000 as person from generate_series(1, 30000) i");
+    client.ok("analyze big");
+    let empty = "explain analyze select count(b.person) from person p left join big b on b.person = p.id
+                 where p.name in ('a', 'b')";
+    assert!(client.ok(empty).text().contains("Executor: short"));
 }
 
 #[test]

@@ -27,6 +27,9 @@ use crate::plan::select::plain_query;
 use crate::plan::semi_join::SemiJoin;
 use crate::plan::{NotShort, Planned};
 
+/// An input with at most this estimate often has no rows, so that the inputs after it are never scanned.
+const MAY_BE_EMPTY_ROWS: f64 = 2.0;
+
 fn exprs(conjuncts: &Conjuncts) -> impl Iterator<Item = &Expr> + Clone {
     conjuncts.iter().map(|conjunct| &conjunct.expr)
 }
@@ -47,10 +50,14 @@ impl Builder<'_> {
         for (at, step) in path.steps.iter().enumerate() {
             let reads_ahead = self.effects == effects && at > 0 && !may_stop;
             let gate = if step.gate.is_empty() { None } else { Some(self.gate(&step.gate)?) };
+            let walked = self.profile.walked.len();
             let mut inner = match &step.semi_join {
                 Some(join) => self.semi_join_step(join, step)?,
                 None => self.step(from, step, may_stop)?,
             };
+            if at > 0 && cost.rows <= MAY_BE_EMPTY_ROWS {
+                self.profile.walked.truncate(walked);
+            }
             if let Some(gate) = gate {
                 inner = nested_loop(gate, inner, None, LoopKind::Inner, false);
             }

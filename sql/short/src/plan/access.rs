@@ -5,7 +5,8 @@
 //!                       equal: [a]  range: b    residual filter: d = 2
 //! ```
 //! A value may have become rare since the table was sampled, and a scan of a whole table conflicts with every write. An
-//! index that bounds the scan is therefore always preferred to such a scan, unless that provides a requested order.
+//! index that bounds the scan is therefore preferred to such a scan, unless that provides a requested order, or a query
+//! would read much of the table through the index.
 //!
 //! A partial index is considered only if the conjuncts imply its predicate.
 
@@ -18,8 +19,9 @@ use cairn_sql_types::Datum;
 use cairn_sql_types::comparison::Comparison;
 
 use super::assumptions::Assumptions;
-use super::conjunct::{equality, is_movable};
-use super::cost::{Cost, ENTRY, SEEK, UNKNOWN_ROWS};
+use super::conjunct::{equality, is_movable, relations};
+use super::cost::{Cost, ENTRY, EXPRESSION, SEEK, UNKNOWN_ROWS};
+use super::input::guess;
 use super::terms::{Term, TermFinder, Test};
 use crate::build::covers;
 use crate::exec::spans::{Bound, Equal, KeyCondition};
@@ -39,6 +41,9 @@ pub(super) const LARGE_TABLE_ROWS: u64 = 2_000;
 
 /// The least average number of entries with the same first column for which a skip scan is considered.
 const SKIPPED_ENTRIES_MIN: f64 = 100.0;
+
+/// The factor by which a scan of the whole table must be faster than an index to replace it.
+const WHOLE_SCAN_GAIN_MIN: f64 = 2.0;
 
 /// A way to read a table.
 pub(crate) struct Access {
@@ -91,6 +96,8 @@ pub(super) struct AccessPlanner<'a> {
     pub(super) unsampled: &'a [usize],
     /// The columns that the query reads, if they are known.
     pub(super) read: Option<Vec<usize>>,
+    /// Whether the statement only reads, and reads an unordered scan to its end.
+    pub(super) reads_all: bool,
 }
 
 /// The conjuncts for which a path is sought.
@@ -99,6 +106,12 @@ pub(super) struct Restrictions<'r, 'e> {
     pub(super) conjuncts: &'r [&'e Expr],
     /// For each conjunct, the estimated size of its array or subquery. The list may be shorter.
     pub(super) set_sizes: &'r [f64],
+}
+
+impl Restrictions<'_, '_> {
+    pub(super) fn set_size(&self, conjunct: usize) -> f64 {
+        self.set_sizes.get(conjunct).copied().unwrap_or(UNKNOWN_ROWS)
+    }
 }
 
 impl Access {
@@ -117,10 +130,10 @@ impl Access {
     }
 
     /// Prefers the paths of optional filters, the cheapest first, if they beat this one. The cost assumes that the
-    /// first filter applies.
+    /// first filter applies, unless that depends on an outer row.
     fn with_optional(self, optional: &[(Expr, Access)], order: &[ExprSort]) -> Self {
         let better = &optional[..optional.partition_point(|(_, path)| 4.0 * path.cost.total < self.cost.total)];
-        let Some((_, first)) = better.first() else { return self };
+        let Some((unless, first)) = better.first() else { return self };
         let scan = |(unless, path): &(Expr, Access)| match &path.method {
             Method::Index(scan) => Some((unless.clone(), scan.clone())),
             _ => None,
@@ -128,7 +141,9 @@ impl Access {
         let (scans, order) = (better.iter().filter_map(scan).collect(), order[..self.sorted].to_vec());
         let method = Method::Choice(Box::new(Choice { scans, otherwise: self.method, order }));
         let used = [self.used, first.used.clone()].concat();
-        Self { method, used, enforced: Vec::new(), sorted: self.sorted, cost: first.cost }
+        let share = if relations(unless).is_empty() { 0.0 } else { guess(unless) };
+        let otherwise = Cost { rows: share * self.cost.rows, total: share * self.cost.total, ..self.cost };
+        Self { method, used, enforced: Vec::new(), sorted: self.sorted, cost: first.cost.followed_by(otherwise) }
     }
 }
 
@@ -142,6 +157,7 @@ impl<'a> AccessPlanner<'a> {
             assumptions: None,
             unsampled: &[],
             read: None,
+            reads_all: false,
         }
     }
 
@@ -154,7 +170,8 @@ impl<'a> AccessPlanner<'a> {
         let unions = (0..given.conjuncts.len()).filter(|at| paths.iter().all(|path| !path.enforced.contains(at)));
         let unions: Vec<Access> = unions.filter_map(|at| self.union_path(given, at)).collect();
         paths.extend(unions.into_iter().chain(self.inverted_path(given, order)));
-        let best = paths.remove(self.cheapest_bounded(&paths).unwrap_or(0));
+        let best = self.cheapest_bounded(&paths).filter(|at| !self.prefers_whole_scan(&paths[0], &paths[*at], given));
+        let best = paths.remove(best.unwrap_or(0));
         let (mut paths, mut others): (Vec<_>, Vec<_>) = paths.into_iter().partition(|path| path.sorted > best.sorted);
         others.retain(|path| path.used.iter().any(|used| !best.used.contains(used)));
         let second = self.cheapest_bounded(&others).filter(|_| self.statistics.row_count() >= LARGE_TABLE_ROWS);
@@ -163,6 +180,32 @@ impl<'a> AccessPlanner<'a> {
         let mut optional: Vec<_> = (0..given.conjuncts.len()).filter_map(|at| self.optional_path(given, at)).collect();
         optional.sort_by(|(_, a), (_, b)| a.cost.total.total_cmp(&b.cost.total));
         paths.into_iter().map(|path| path.with_optional(&optional, order)).collect()
+    }
+
+    /// Returns the time of a scan of the whole table with one condition.
+    fn whole_scan_micros(&self) -> f64 {
+        self.statistics.rows() * (ENTRY + EXPRESSION)
+    }
+
+    /// Returns whether the sample shows that an index finds so many rows that the path of the primary key is faster.
+    fn prefers_whole_scan(&self, primary: &Access, path: &Access, given: Restrictions<'_, '_>) -> bool {
+        let Method::Index(scan) = &path.method else { return false };
+        // The conditions are then tested on each row, which must be cheap and must not fail.
+        let is_plain = |at: &usize| {
+            let condition = given.conjuncts[*at];
+            relations(condition) == [self.rel] && is_movable(condition) && condition.is_leakproof(Some(self.rel))
+        };
+        let is_faster = self.reads_all
+            && path.sorted == 0
+            && path.cost.total > WHOLE_SCAN_GAIN_MIN * self.whole_scan_micros()
+            && path.cost.total > primary.cost.total
+            && self.statistics.sample.is_some()
+            && self.statistics.row_count() >= LARGE_TABLE_ROWS
+            && self.shape.is_total(scan.index)
+            && self.shape.parts(scan.index).iter().all(|part| part.column < self.shape.table.columns.len())
+            && path.used.iter().all(is_plain);
+        self.assumptions.into_iter().for_each(|own| own.count_alternatives(1 + usize::from(is_faster)));
+        is_faster
     }
 
     /// Matches the conjunct at this position to `condition OR filter`, where only the filter reads the table. Returns
@@ -174,18 +217,19 @@ impl<'a> AccessPlanner<'a> {
         let ([filter], true) = (&filters[..], !conditions.is_empty() && conditions.iter().all(is_usable)) else {
             return None;
         };
-        let path = self.arm_path(given, filter)?;
+        let path = self.arm_path(given, at, filter)?;
         Some((Expr::Or(conditions.into_iter().cloned().collect()), Access { used: vec![at], ..path }))
     }
 
-    /// Returns the best index path that one arm of an OR bounds.
-    fn arm_path(&self, given: Restrictions<'_, '_>, arm: &Expr) -> Option<Access> {
+    /// Returns the best index path that one arm of the OR at this position bounds.
+    fn arm_path(&self, given: Restrictions<'_, '_>, at: usize, arm: &Expr) -> Option<Access> {
         // Another conjunct becomes an operand of each arm's scan, so it must be cheap to repeat.
         let is_cheap = |expr: &&Expr| equality(expr).is_some() && !expr.any(Expr::needs_query);
         let mut conjuncts: Vec<&Expr> = given.conjuncts.iter().copied().filter(is_cheap).collect();
         let shared = conjuncts.len();
         conjuncts.extend(arm.conjuncts());
-        let mut paths = self.index_paths(Restrictions { conjuncts: &conjuncts, set_sizes: &[] }, &[]);
+        let set_sizes = &vec![given.set_size(at); conjuncts.len()];
+        let mut paths = self.index_paths(Restrictions { conjuncts: &conjuncts, set_sizes }, &[]);
         paths.retain(|path| path.used.iter().any(|used| *used >= shared));
         Some(paths.swap_remove(self.cheapest_bounded(&paths).filter(|_| !arm.any(Expr::needs_core))?))
     }
@@ -201,7 +245,7 @@ impl<'a> AccessPlanner<'a> {
 
     /// Returns the paths of the usable indexes. The first is that of the primary key.
     fn index_paths(&self, given: Restrictions<'_, '_>, order: &[ExprSort]) -> Vec<Access> {
-        let terms = self.finder.terms(given.conjuncts);
+        let terms = self.terms(given.conjuncts);
         let is_usable = |which: &IndexRef| {
             self.shape.index(*which).is_none_or(|index| {
                 let is_implied =
@@ -263,7 +307,7 @@ impl<'a> AccessPlanner<'a> {
         };
         let group = self.statistics.group_rows(self.shape.space(index), equal.len());
         let rows = match scan.condition.is_point {
-            true => probes,
+            true => probes * self.found_fraction(&equal),
             false if skipped.is_some() => {
                 let used: Vec<usize> = equal.iter().chain(&range).map(|term| term.conjunct).collect();
                 self.statistics.rows() * self.fraction(given, &used)
@@ -369,10 +413,18 @@ impl<'a> AccessPlanner<'a> {
         let Expr::Or(arms) = given.conjuncts[at] else { return None };
         let (mut scans, mut cost) = (Vec::with_capacity(arms.len()), Cost::default());
         for arm in arms {
-            let best = self.arm_path(given, arm)?;
+            let best = self.arm_path(given, at, arm)?;
             let Method::Index(scan) = best.method else { return None };
             scans.push(scan);
             cost = cost.followed_by(best.cost);
+        }
+        // Both the scan and the filter would run a subquery, which pays only if it has few rows.
+        if given.conjuncts[at].any(Expr::is_subquery)
+            && self.statistics.sample.is_some()
+            && given.set_size(at) > UNKNOWN_ROWS
+            && cost.total > self.whole_scan_micros()
+        {
+            return None;
         }
         Some(Access { method: Method::Union(scans), used: vec![at], enforced: Vec::new(), sorted: 0, cost })
     }
@@ -439,7 +491,7 @@ impl IndexScan {
 
     /// Adds an equality on the next column, and returns its estimated number of values.
     fn add_equality(&mut self, term: &Term<'_>, given: Restrictions<'_, '_>) -> f64 {
-        let set_size = given.set_sizes.get(term.conjunct).copied().unwrap_or(UNKNOWN_ROWS);
+        let set_size = given.set_size(term.conjunct);
         let list = |values: &[std::borrow::Cow<'_, Expr>]| {
             (Equal::OneOf(values.len()), values.iter().map(|value| Expr::clone(value)).collect(), values.len() as f64)
         };

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use cairn_base::SpaceId;
 use cairn_sql_binder::tree::Expr;
-use cairn_sql_types::kernel::EvalContext;
+use cairn_sql_types::kernel::{Body, EvalContext, Function};
 use cairn_sql_types::{Datum, guard};
 use smallvec::SmallVec;
 
@@ -30,14 +30,23 @@ const FEW_ROWS: f64 = 16.0;
 /// The microseconds up to which a plan without alternatives serves all values.
 pub(super) const CHEAP_MICROS: f64 = 500.0;
 
+/// The length of a pattern up to which it is tried on sampled values.
+const PATTERN_BYTES_MAX: usize = 256;
+
 /// What is estimated from some operands.
 pub(super) enum Subject {
     Column(Arc<ColumnSample>, ColumnTest),
     Search(Arc<TableSample>, Arc<Search>),
+    /// The rows that a function such as that of LIKE accepts for a pattern.
+    Pattern(Arc<ColumnSample>, &'static Function),
+    /// Whether a LIKE pattern starts with a wildcard: all rows if so, and otherwise none.
+    Unanchored,
     /// The value of LIMIT or OFFSET, as a multiple of one row.
     Count,
     /// Whether all operands are not NULL: all rows if so, and otherwise none.
     NotNull,
+    /// Whether a condition is true, likewise.
+    Holds,
 }
 
 /// An estimate, and the means to repeat it for other values.
@@ -68,7 +77,9 @@ impl Subject {
             (Self::Search(_, a), Self::Search(_, b)) => {
                 a.indexes().iter().map(|index| index.oid).eq(b.indexes().iter().map(|index| index.oid))
             }
+            (Self::Pattern(a, a_test), Self::Pattern(b, b_test)) => Arc::ptr_eq(a, b) && a_test.oid == b_test.oid,
             (Self::Count, Self::Count) | (Self::NotNull, Self::NotNull) => true,
+            (Self::Unanchored, Self::Unanchored) | (Self::Holds, Self::Holds) => true,
             _ => false,
         }
     }
@@ -87,7 +98,25 @@ impl Subject {
                 let fraction = guard::attempt(|| Ok(search.fraction(&values, context, &share))).ok()??;
                 Some(Selection::of_fraction(fraction.min(1.0)))
             }
+            Self::Pattern(sample, function) => {
+                let (Body::Scalar(test), [pattern @ Datum::Text(text)]) = (&function.body, &values[..]) else {
+                    return None;
+                };
+                let passes = |value: &Datum| {
+                    let result = test(context, &[value.clone(), pattern.clone()]).ok()?;
+                    Some(matches!(result, Datum::Bool(true)))
+                };
+                let select = || Ok(if text.len() <= PATTERN_BYTES_MAX { sample.try_values(passes) } else { None });
+                guard::attempt(select).ok()?
+            }
+            Self::Unanchored => {
+                let is_unanchored = matches!(&values[..], [Datum::Text(text)] if text.starts_with(['%', '_']));
+                Some(Selection::of_fraction(if is_unanchored { 1.0 } else { 0.0 }))
+            }
             Self::NotNull => Some(Selection::of_fraction(if values.iter().any(Datum::is_null) { 0.0 } else { 1.0 })),
+            Self::Holds => {
+                Some(Selection::of_fraction(if matches!(values[..], [Datum::Bool(true)]) { 1.0 } else { 0.0 }))
+            }
             Self::Count => Some(Selection::of_fraction(number(values.first()?).unwrap_or(f64::from(u32::MAX)))),
         }
     }

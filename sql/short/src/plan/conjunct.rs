@@ -28,7 +28,7 @@ pub(crate) struct Conjunct {
     pub(super) is_implied: bool,
     /// Its place in the order of tests.
     pub(super) rank: usize,
-    /// The cost of one evaluation. `rows` is the size of its subquery's result.
+    /// The cost of one evaluation. `rows` is the size of its largest subquery's result.
     pub(super) cost: Cost,
 }
 
@@ -62,9 +62,11 @@ impl Planner<'_> {
             }
             None => {}
         });
+        let mut largest: f64 = 0.0;
         for (subquery, is_exists) in subqueries {
             let inner = self.subquery(subquery, is_exists)?.cost;
-            cost = Cost { rows: inner.rows, ..cost.after(inner, !subquery.outer.is_empty()) };
+            largest = largest.max(inner.rows);
+            cost = Cost { rows: largest, ..cost.after(inner, !subquery.outer.is_empty()) };
         }
         Ok(cost)
     }
@@ -89,13 +91,20 @@ impl Planner<'_> {
         self.conjunct(Expr::And(tests.collect()), false).map(Some)
     }
 
+    /// Returns whether a conjunct is an equality of two values that differ in this execution.
+    pub(super) fn is_contradiction(&self, conjunct: &Conjunct) -> bool {
+        let estimate = || self.assumptions.estimate(Subject::Holds, &[&conjunct.expr], f64::from(u32::MAX));
+        equality(&conjunct.expr).is_some_and(|sides| sides.iter().all(is_simple))
+            && estimate().is_some_and(|found| found.fraction <= 0.0)
+    }
+
     /// Adds implied conjuncts that give the join search more ways to reach a table by an index.
     pub(super) fn add_implied(&self, conjuncts: &mut Conjuncts) -> Planned<()> {
         let steady = conjuncts.iter().filter(|conjunct| !conjunct.is_volatile).map(|conjunct| &conjunct.expr);
         let (mut implied, bounds) = (transitive_equalities(steady.clone()), tightest_bounds(steady.clone()));
-        implied.extend(steady.flat_map(restrictions_of_or));
-        for expr in implied {
-            conjuncts.push(self.conjunct(expr, true)?);
+        implied.extend(steady.flat_map(restrictions_of_or).map(|expr| (expr, false)));
+        for (expr, is_tested) in implied {
+            conjuncts.push(self.conjunct(expr, !is_tested)?);
         }
         // An index scan takes the first bound on each side.
         for expr in bounds {
@@ -160,11 +169,13 @@ pub(super) fn equal(left: &Expr, right: &Expr) -> Option<Expr> {
     Some(Expr::Call { function, args: vec![left.clone(), right.clone()], ty: Type::plain(TypeId::BOOL) })
 }
 
-/// Derives `a = c` from `a = b` and `b = c`.
-fn transitive_equalities<'e>(conjuncts: impl Iterator<Item = &'e Expr>) -> Vec<Expr> {
-    let is_simple = |side: &&Expr| {
-        !side.any(|part| !matches!(part, Expr::Column(..) | Expr::Relabel(..) | Expr::Const(..) | Expr::Param(..)))
-    };
+fn is_simple(side: &&Expr) -> bool {
+    !side.any(|part| !matches!(part, Expr::Column(..) | Expr::Relabel(..) | Expr::Const(..) | Expr::Param(..)))
+}
+
+/// Derives `a = c` from `a = b` and `b = c`. Also returns whether each equality is worth testing: if it gives a column
+/// its only constant, or compares two constants of one column.
+fn transitive_equalities<'e>(conjuncts: impl Iterator<Item = &'e Expr>) -> Vec<(Expr, bool)> {
     let is_usable =
         |[a, b]: &[&Expr; 2]| Members::kind(a.ty().id, b.ty().id).is_some() && [*a, *b].iter().all(is_simple);
     let known: Vec<[&Expr; 2]> = conjuncts.filter_map(equality).filter(is_usable).take(COMPARISONS_MAX).collect();
@@ -176,13 +187,23 @@ fn transitive_equalities<'e>(conjuncts: impl Iterator<Item = &'e Expr>) -> Vec<E
         class.extend(pair.iter().filter(|side| !has(&class, side)).collect::<Vec<_>>());
         classes.push(class);
     }
+    let is_known =
+        |a: &Expr, b: &Expr| known.iter().any(|[x, y]| x.is_same(a) && y.is_same(b) || x.is_same(b) && y.is_same(a));
     let mut derived = Vec::new();
     for class in classes.iter().filter(|class| class.len() > 2) {
-        for (at, a) in class.iter().enumerate() {
-            let is_known =
-                |b: &Expr| known.iter().any(|[x, y]| x.is_same(a) && y.is_same(b) || x.is_same(b) && y.is_same(a));
-            let others = class[at + 1..].iter().filter(|b| relations(a) != relations(b) && !is_known(b));
-            derived.extend(others.filter_map(|b| equal(a, b)));
+        let constants: Vec<&Expr> = class.iter().copied().filter(|own| relations(own).is_empty()).collect();
+        let restricts = |constant: &Expr, column: &Expr| {
+            constants.first().is_some_and(|first| first.is_same(constant))
+                && !constants.iter().any(|own| is_known(own, column))
+        };
+        for (at, &a) in class.iter().enumerate() {
+            for &b in class[at + 1..].iter().filter(|b| !is_known(a, b)) {
+                if relations(a) != relations(b) {
+                    derived.extend(equal(a, b).map(|expr| (expr, restricts(a, b) || restricts(b, a))));
+                } else if relations(a).is_empty() && class.iter().any(|own| is_known(own, a) && is_known(own, b)) {
+                    derived.extend(equal(a, b).map(|expr| (expr, true)));
+                }
+            }
         }
     }
     derived

@@ -144,8 +144,7 @@ impl Planner<'_> {
                 Ok(self.partition_inputs(*rel, table, conjuncts, goal.order))
             }
             FromItem::Table { rel, table, .. } => {
-                let read = goal.columns.iter().filter(|(of, _)| of == rel).map(|(_, column)| *column).collect();
-                Ok(self.table_inputs(*rel, table, conjuncts, goal.order, Some(read), &[]))
+                Ok(self.table_inputs(*rel, table, conjuncts, goal.order, Some(goal), &[]))
             }
             FromItem::Subquery { rel, subquery, .. } => {
                 self.query_inputs(*rel, conjuncts, goal, |demand| self.closed_query(subquery, demand))
@@ -188,20 +187,21 @@ impl Planner<'_> {
         }
     }
 
-    /// Returns the plans for a table. See [`AccessPlanner`] for `read` and `unsampled`.
+    /// Returns the plans for a table. A partition has no `goal`. See [`AccessPlanner`] for `unsampled`.
     pub(super) fn table_inputs(
         &self,
         rel: RelId,
         table: &Arc<Table>,
         conjuncts: &[Rc<Conjunct>],
         order: &[ExprSort],
-        read: Option<Vec<usize>>,
+        goal: Option<&Goal<'_>>,
         unsampled: &[usize],
     ) -> Vec<Rc<Input>> {
         let (shape, statistics) = (self.shape(table), self.statistics(table));
         let planner = AccessPlanner {
             assumptions: Some(&self.assumptions),
-            read,
+            read: goal.map(|goal| goal.columns.iter().filter(|(of, _)| *of == rel).map(|(_, own)| *own).collect()),
+            reads_all: self.is_repeatable && goal.is_some_and(|goal| goal.limit.is_none() || !order.is_empty()),
             unsampled,
             ..AccessPlanner::new(&shape, rel, &statistics)
         };

@@ -28,6 +28,10 @@ const OUTER_ROWS_MIN: f64 = 5.0;
 const HASHED_LOOKUPS_MIN: f64 = 1000.0;
 const HASHED_LOOKUPS_PER_ROW: f64 = 4.0;
 
+/// In a query, a hash table of at most this many rows also replaces the lookups if it takes this share of their time.
+const SMALL_HASH_ROWS_MAX: f64 = 10_000.0;
+const SMALL_HASH_SHARE_MAX: f64 = 0.25;
+
 /// The least time that an input runs before it switches to a hash table, which would put more rows in the read set.
 const SWITCH_MICROS_MIN: f64 = 40.0;
 
@@ -147,8 +151,9 @@ impl JoinSearch<'_, '_> {
         let mut step = Step::direct(self.input(at, conjuncts)?);
         // An index join reads, and conflicts with, only the rows that it needs.
         let needs_few = is_found_by_key(&step.input, &self.items[at]) && !self.looks_up_all(&step.input, outer);
-        if !needs_few
-            && (!outer.is_single || self.goal.loops > 1.0)
+        if needs_few {
+            step = self.small_hash_step(at, conjuncts, &step, outer)?.unwrap_or(step);
+        } else if (!outer.is_single || self.goal.loops > 1.0)
             && let Some(buffered) = self.buffered_step(at, conjuncts)?
         {
             step =
@@ -160,6 +165,30 @@ impl JoinSearch<'_, '_> {
             step.kind = StepKind::Left(in_test_order(&testable));
         }
         Ok(step)
+    }
+
+    /// Returns a step that hashes a table, if that is far cheaper than the many lookups of `direct`.
+    fn small_hash_step(
+        &mut self,
+        at: usize,
+        conjuncts: &[Rc<Conjunct>],
+        direct: &Step,
+        outer: &JoinPath,
+    ) -> Planned<Option<Step>> {
+        let limit = self.goal.limit.filter(|_| self.may_stop(outer));
+        let lookups = limit.map_or(outer.cost.rows, |limit| limit.min(outer.cost.rows));
+        // The hash table tests rows that no lookup would read.
+        if lookups < HASHED_LOOKUPS_MIN
+            || !self.planner.is_repeatable
+            || conjuncts.iter().any(|own| own.expr.can_fail())
+        {
+            return Ok(None);
+        }
+        Ok(self.buffered_step(at, conjuncts)?.filter(|buffered| {
+            buffered.is_hashed()
+                && buffered.input.cost.rows <= SMALL_HASH_ROWS_MAX
+                && buffered.fill_micros() <= SMALL_HASH_SHARE_MAX * lookups * direct.cost.total
+        }))
     }
 
     /// Chooses the method of a semi-join or an anti-join, which stop at the first match.

@@ -94,13 +94,13 @@ impl Planner<'_> {
             search.conjuncts.push((link.clone(), search.items_of(&link.relations)));
         }
         let mut path = search.best()?;
-        if path.cost.per_loop(1.0) > CHEAP_MICROS
-            && let Some(test) =
-                self.null_gate(search.conjuncts[..written].iter().map(|(conjunct, _)| &conjunct.expr))?
-        {
-            gate.push(test);
-            self.assumptions.count_alternatives(2);
-            (path.cost, path.runner_up) = (Cost::of_rows(1.0), None);
+        if path.cost.per_loop(1.0) > CHEAP_MICROS {
+            let null_gate = self.null_gate(search.conjuncts[..written].iter().map(|(conjunct, _)| &conjunct.expr))?;
+            if null_gate.is_some() || gate.iter().any(|test| self.is_contradiction(test)) {
+                gate.extend(null_gate);
+                self.assumptions.count_alternatives(2);
+                (path.cost, path.runner_up) = (Cost::of_rows(1.0), None);
+            }
         }
         let finish = |path: &mut JoinPath| {
             path.cost = gate.iter().fold(filtered(path.cost, &last, 1.0), |cost, test| cost.after(test.cost, true));

@@ -7,17 +7,18 @@ use std::sync::Arc;
 
 use cairn_sql_binder::tree::Expr;
 use cairn_sql_types::comparison::Comparison;
-use cairn_sql_types::{Datum, operators};
+use cairn_sql_types::{Datum, TypeId, functions, operators};
 
 use super::ShortPlan;
 use super::access::{AccessPlanner, CLOSED_RANGE, INVERTED_SEARCH, OPEN_RANGE, Restrictions};
 use super::assumptions::{Subject, is_constant};
-use super::conjunct::equal;
-use super::cost::UNKNOWN_ROWS;
+use super::conjunct::{equal, relations};
 use super::input::guess;
 use super::terms::{Term, Test};
 use crate::inverted::{Search, find_search};
-use crate::statistics::column::{ColumnSample, ColumnTest, LIST_VALUES_MAX, SIGNIFICANT, Selection};
+use crate::statistics::column::{
+    ColumnSample, ColumnTest, LIST_VALUES_MAX, SIGNIFICANT, Selection, UNANCHORED_PATTERN,
+};
 
 /// The least fraction of one condition, which keeps ratios of fractions defined.
 const FRACTION_MIN: f64 = 1e-12;
@@ -36,7 +37,7 @@ impl AccessPlanner<'_> {
             match (searched, term) {
                 (Some(fraction), _) => others *= fraction,
                 (None, Some(term)) => terms.push(term),
-                (None, None) => others *= self.condition_fraction(expr).clamp(FRACTION_MIN, 1.0),
+                (None, None) => others *= self.condition_fraction(expr, given.set_size(*at)).clamp(FRACTION_MIN, 1.0),
             }
         }
         (others * self.joint_fraction(&self.selections(terms, given))).max(f64::MIN_POSITIVE)
@@ -44,8 +45,22 @@ impl AccessPlanner<'_> {
 
     /// Returns the conjunct at this position as a term on the column that it names.
     pub(super) fn term<'e>(&self, given: Restrictions<'_, 'e>, at: usize) -> Option<Term<'e>> {
-        let term = self.finder.terms(&given.conjuncts[at..=at]).into_iter().next()?;
+        let term = self.terms(&given.conjuncts[at..=at]).into_iter().next()?;
         Some(Term { conjunct: at, ..term })
+    }
+
+    /// Returns the terms among the conjuncts, except LIKE patterns that have no fixed prefix in this execution.
+    pub(super) fn terms<'e>(&self, conjuncts: &[&'e Expr]) -> Vec<Term<'e>> {
+        let is_unanchored = |term: &Term<'_>| {
+            let (Test::Like(pattern), Some(assumptions)) = (&term.test, self.assumptions) else { return false };
+            let estimate = assumptions.estimate(Subject::Unanchored, &[*pattern], f64::from(u32::MAX));
+            let is_unanchored = estimate.is_some_and(|found| found.fraction > 0.0);
+            assumptions.count_alternatives(1 + usize::from(is_unanchored));
+            is_unanchored
+        };
+        let mut terms = self.finder.terms(conjuncts);
+        terms.retain(|term| !is_unanchored(term));
+        terms
     }
 
     /// Estimates a condition that an inverted index supports.
@@ -62,19 +77,22 @@ impl AccessPlanner<'_> {
         found.map_or(INVERTED_SEARCH, |found| found.fraction.max(1.0 / self.statistics.rows()))
     }
 
-    /// Estimates a condition that is not a term.
-    fn condition_fraction(&self, condition: &Expr) -> f64 {
+    /// Estimates a condition that is not a term. `set_size` is the size of its subqueries.
+    fn condition_fraction(&self, condition: &Expr, set_size: f64) -> f64 {
         let all = |expr: &Expr| {
             let conjuncts = expr.conjuncts();
-            self.fraction(Restrictions { conjuncts: &conjuncts, set_sizes: &[] }, &Vec::from_iter(0..conjuncts.len()))
+            let given = Restrictions { conjuncts: &conjuncts, set_sizes: &vec![set_size; conjuncts.len()] };
+            self.fraction(given, &Vec::from_iter(0..conjuncts.len()))
         };
         match condition {
-            _ if self.statistics.sample.is_none() || condition.any(Expr::is_subquery) => guess(condition),
+            _ if self.statistics.sample.is_none() => guess(condition),
             Expr::Const(value, _) => f64::from(u8::from(matches!(value, Datum::Bool(true)))),
             Expr::Or(arms) if arms.len() <= LIST_VALUES_MAX => {
                 1.0 - arms.iter().map(|arm| 1.0 - all(arm)).product::<f64>()
             }
+            _ if condition.any(Expr::is_subquery) => guess(condition),
             Expr::Not(arg) => 1.0 - all(arg),
+            _ if let Some(fraction) = self.pattern_fraction(condition) => fraction,
             _ => match opposite(condition) {
                 Some((opposite, strict)) => {
                     let sample = strict.and_then(|operand| self.column_sample(self.finder.column(operand)?.0));
@@ -85,24 +103,81 @@ impl AccessPlanner<'_> {
         }
     }
 
+    /// Estimates LIKE, ILIKE and their negations.
+    fn pattern_fraction(&self, condition: &Expr) -> Option<f64> {
+        let Expr::Call { function, args, .. } = condition else { return None };
+        let (insensitive, default) = match function.name {
+            "textlike" | "texticlike" => ("texticlike", UNANCHORED_PATTERN),
+            "textnlike" | "texticnlike" => ("texticnlike", 1.0 - UNANCHORED_PATTERN),
+            _ => return None,
+        };
+        let [subject, pattern] = args.as_slice() else { return None };
+        let (subject, function) = match subject {
+            // ORMs write `upper(column) LIKE upper(pattern)` for ILIKE.
+            Expr::Call { function, args, .. } if matches!(function.name, "upper" | "lower") => {
+                let mut overloads = functions::by_name(insensitive).iter().copied();
+                (args.first()?, overloads.find(|own| own.args == [TypeId::TEXT; 2])?)
+            }
+            _ => (subject, *function),
+        };
+        let sample = self.finder.column(subject).and_then(|(column, _)| self.column_sample(column));
+        let found = sample.and_then(|sample| self.estimate(Subject::Pattern(sample.clone(), function), &[pattern]));
+        Some(found.map_or(default, |found| found.fraction))
+    }
+
     /// Estimates the terms of each column.
     pub(super) fn selections(&self, mut terms: Vec<Term<'_>>, given: Restrictions<'_, '_>) -> Selections {
         terms.sort_by_key(|term| term.column);
         let select = |terms: &[Term<'_>]| {
-            // A second condition on a column with an equality is usually implied by it.
-            let equalities = terms.iter().filter_map(|term| self.select_equal(term, given));
-            let found =
-                equalities.min_by(|a, b| a.fraction.total_cmp(&b.fraction)).unwrap_or_else(|| self.select_range(terms));
+            let found = self.select_column(terms, given);
             (terms[0].column, Selection { fraction: found.fraction.clamp(FRACTION_MIN, 1.0), ..found })
         };
         terms.chunk_by(|a, b| a.column == b.column).map(select).collect()
+    }
+
+    fn select_column(&self, terms: &[Term<'_>], given: Restrictions<'_, '_>) -> Selection {
+        // A second condition on a column with an equality is usually implied by it.
+        let equalities = |terms: &[Term<'_>]| {
+            let all = terms.iter().filter_map(|term| self.select_equal(term, given));
+            all.min_by(|a, b| a.fraction.total_cmp(&b.fraction))
+        };
+        let select = |terms: &[Term<'_>]| equalities(terms).unwrap_or_else(|| self.select_range(terms));
+        // A list or a range rejects some of the values that a join looks up. A single value has been tested on the
+        // other side of the join already.
+        let is_join = |term: &Term<'_>| matches!(&term.test, Test::Equal(value) if !relations(value).is_empty());
+        if terms.len() > 1 && terms.iter().any(is_join) {
+            let tests = terms.iter().filter(|term| !matches!(term.test, Test::NotNull));
+            let (joins, own): (Vec<_>, Vec<_>) = tests.cloned().partition(is_join);
+            if !own.is_empty() && !own.iter().any(|term| term.test.is_single()) {
+                return Selection::of_fraction(select(&joins).fraction * select(&own).fraction);
+            }
+        }
+        select(terms)
+    }
+
+    /// Estimates the fraction of the lookups by a unique key that find a row. If the parts of the key come from different
+    /// relations, as for the table of a many-to-many relationship, most combinations do not exist.
+    pub(super) fn found_fraction(&self, key: &[&Term<'_>]) -> f64 {
+        let source = |term: &&Term<'_>| match &term.test {
+            Test::Equal(value) if key.len() > 1 => Some(relations(value)).filter(|own| !own.is_empty()),
+            _ => None,
+        };
+        let sources: Vec<_> = key.iter().filter_map(source).collect();
+        if sources.iter().all(|own| *own == sources[0]) {
+            return 1.0;
+        }
+        let rows = self.statistics.rows();
+        // A column that is nearly unique determines the others.
+        let values =
+            |term: &&Term<'_>| Some(self.column_sample(term.column)?.distinct()).filter(|own| 2.0 * own < rows);
+        key.iter().map(values).product::<Option<f64>>().map_or(1.0, |combinations| (rows / combinations).min(1.0))
     }
 
     fn select_equal(&self, term: &Term<'_>, given: Restrictions<'_, '_>) -> Option<Selection> {
         let (column, sample) = (term.column, self.column_sample(term.column));
         let average =
             sample.map_or_else(|| self.statistics.equal_fraction(self.shape, column), |own| own.average_fraction());
-        let set_size = given.set_sizes.get(term.conjunct).copied().unwrap_or(UNKNOWN_ROWS);
+        let set_size = given.set_size(term.conjunct);
         let (operands, count): (Vec<&Expr>, usize) = match &term.test {
             Test::Equal(value) => (vec![&**value], 1),
             Test::OneOf(values) => (values.iter().take(LIST_VALUES_MAX).map(|value| &**value).collect(), values.len()),

@@ -13,6 +13,7 @@ use super::conjunct::{equality, is_volatile, relations};
 use crate::shape::TableShape;
 
 /// A condition on one column or indexed expression.
+#[derive(Clone)]
 pub(super) struct Term<'e> {
     /// The position of the condition among the conjuncts.
     pub(super) conjunct: usize,

@@ -32,7 +32,10 @@ const BUCKET_VALUES: usize = 16;
 pub(crate) const LIST_VALUES_MAX: usize = 32;
 
 /// The assumed fraction of the rows that match a pattern without a fixed prefix.
-const UNANCHORED_PATTERN: f64 = 0.1;
+pub(crate) const UNANCHORED_PATTERN: f64 = 0.1;
+
+/// The values on which a pattern is tried. Each execution tries a pattern that is a parameter, so they are few.
+const TRIED_VALUES: usize = 100;
 
 /// The common values and the histogram buckets that `pg_stats` shows.
 const SHOWN_MAX: usize = 100;
@@ -183,7 +186,7 @@ impl ColumnSample {
             (ColumnTest::NotNull, _) => Some(self.counted(0..NULL, self.ranks.len() - self.nulls)),
             (ColumnTest::OneOf(count), values) => Some(self.one_of(values, count)),
             (ColumnTest::InArray, [Datum::Array(array)]) => Some(self.one_of(&array.elements, array.elements.len())),
-            _ if 2 * self.kept() < self.ranks.len() - self.nulls => None,
+            _ if !self.has_most_values() => None,
             (ColumnTest::Range(lower, upper), _) => self.range(operands.first().zip(lower), operands.last().zip(upper)),
             (ColumnTest::Like, [Datum::Text(pattern)]) => match pattern.split(['%', '_', '\\']).next()? {
                 "" => Some(Selection::of_fraction(UNANCHORED_PATTERN)),
@@ -194,6 +197,28 @@ impl ColumnSample {
             },
             _ => None,
         }
+    }
+
+    /// Estimates the rows whose value passes a test, by trying it on one value from each bucket of the histogram.
+    pub(crate) fn try_values(&self, passes: impl Fn(&Datum) -> Option<bool>) -> Option<Selection> {
+        if self.values.is_empty() || !self.has_most_values() {
+            return None;
+        }
+        let bucket_rows = if self.values.len() <= TRIED_VALUES { 1 } else { self.kept().div_ceil(TRIED_VALUES) };
+        let (mut first, mut rows) = (0, 0);
+        while first < self.values.len() {
+            // A common value fills its bucket, so it is the last one there.
+            let full = usize::from(self.before[first]) + bucket_rows;
+            let end = self.before.partition_point(|before| usize::from(*before) < full).min(self.values.len());
+            rows += if passes(&self.values[end - 1])? { self.count(first..end) } else { 0 };
+            first = end;
+        }
+        let share = (rows as f64).max(0.5 * bucket_rows as f64) / self.kept() as f64;
+        Some(Selection::of_fraction(share * (1.0 - self.null_fraction())))
+    }
+
+    fn has_most_values(&self) -> bool {
+        2 * self.kept() >= self.ranks.len() - self.nulls
     }
 
     fn kept(&self) -> usize {
