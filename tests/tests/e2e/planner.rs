@@ -260,7 +260,7 @@ fn a_query_that_cannot_have_rows_reads_none() {
     client.ok("create table big as select i % 1000 as person from generate_series(1, 30000) i");
     client.ok("analyze big");
     let empty = "explain analyze select count(b.person) from person p left join big b on b.person = p.id
-                 where p.name in ('a', 'b')";
+                 where p.team = 3 and p.id % 50 > 9";
     assert!(client.ok(empty).text().contains("Executor: short"));
 }
 

@@ -28,7 +28,7 @@ use crate::plan::semi_join::SemiJoin;
 use crate::plan::{NotShort, Planned};
 
 /// An input with at most this estimate often has no rows, so that the inputs after it are never scanned.
-const MAY_BE_EMPTY_ROWS: f64 = 2.0;
+const MAY_BE_EMPTY_ROWS: f64 = 32.0;
 
 fn exprs(conjuncts: &Conjuncts) -> impl Iterator<Item = &Expr> + Clone {
     conjuncts.iter().map(|conjunct| &conjunct.expr)
