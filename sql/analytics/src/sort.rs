@@ -57,6 +57,11 @@ impl SortKeys {
         }
     }
 
+    /// Returns each row's code, unless the keys need several or are all equal.
+    pub(crate) fn only_codes(&self) -> Option<&[u64]> {
+        if let [word] = self.0.as_slice() { Some(&word.codes) } else { None }
+    }
+
     /// Returns whether two rows have different keys.
     #[inline]
     pub(crate) fn differ(&self, a: u32, b: u32) -> bool {

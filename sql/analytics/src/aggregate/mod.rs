@@ -6,6 +6,7 @@ mod distinct;
 mod extremes;
 mod logic;
 mod ordered;
+mod percentile;
 mod statistics;
 mod typed;
 
@@ -81,7 +82,8 @@ impl Call {
 
     /// Returns whether the result is independent of the input order.
     pub(crate) fn ignores_order(&self) -> bool {
-        matches!(self.name(), "min" | "max") || Call { distinct: false, ..self.clone() }.is_mergeable()
+        matches!(self.name(), "min" | "max" | "percentile_cont" | "percentile_disc")
+            || Call { distinct: false, ..self.clone() }.is_mergeable()
     }
 
     fn name(&self) -> &'static str {

@@ -1,5 +1,5 @@
 //! Aggregates with ORDER BY or WITHIN GROUP. The input of all groups is buffered as columns and sorted once, by group
-//! and then by the call's keys. A percentile reads one or two rows of its group; other aggregates consume them all.
+//! and then by the call's keys. A [percentile](super::percentile) needs no sort.
 
 use cairn_base::key::KeyOrder;
 use cairn_sql_types::{Datum, SqlError, guard};
@@ -8,7 +8,7 @@ use datafusion::arrow::compute::take;
 use datafusion::logical_expr::EmitTo;
 
 use super::typed::{Rows, Slots};
-use super::{Call, Group, collect};
+use super::{Call, Group, collect, percentile};
 use crate::columns::arrow;
 use crate::memory::bytes_of_array;
 use crate::sort::{SortKeys, selected, sort, whole_column};
@@ -16,6 +16,9 @@ use crate::value::{Reader, Writer};
 
 /// The working memory per row for its group number and for sorting.
 const SORT_BYTES: usize = 48;
+
+/// A column that needs no more bytes per row is buffered without a copy.
+const COMPACT_ROW_BYTES: usize = 17;
 
 /// The sorted rows that are copied at a time.
 const BATCH_ROWS: usize = 8192;
@@ -41,15 +44,17 @@ impl Buffered {
     fn keep(&mut self, columns: &[ArrayRef], rows: Vec<u32>) -> Result<(), SqlError> {
         let rows = UInt32Array::from(rows);
         for (parts, column) in self.parts.iter_mut().zip(columns) {
-            let part = selected(column, &rows)?;
+            // A slice of a large buffer is copied too, or it would keep all of that buffer.
+            let is_compact = column.get_buffer_memory_size() <= COMPACT_ROW_BYTES * rows.len();
+            let part = if is_compact && rows.len() == column.len() { column.clone() } else { selected(column, &rows)? };
             self.bytes += bytes_of_array(&part).map_err(crate::error::unwrap)?;
             parts.push(part);
         }
         Ok(())
     }
 
-    /// Returns the buffered rows in the order of their groups and keys.
-    fn sorted(&self, columns: &[ArrayRef], groups: &[u32]) -> Result<Vec<u32>, SqlError> {
+    /// Computes the results of the first `count` groups by passing their sorted rows to the aggregate.
+    fn consume_in_order(&self, columns: &[ArrayRef], groups: &[u32], count: usize) -> Result<ArrayRef, SqlError> {
         let mut keys = SortKeys::default();
         keys.push_codes(groups.iter().map(|group| u64::from(*group)).collect());
         let key_columns = columns.iter().skip(self.call.args.len() + usize::from(self.call.filtered));
@@ -57,9 +62,12 @@ impl Buffered {
             self.call.run.between_batches()?;
             keys.push(column, ty, KeyOrder { descending, nulls_first })?;
         }
-        let mut rows: Vec<u32> = (0..groups.len() as u32).collect();
+        let mut rows: Vec<u32> =
+            (0..groups.len() as u32).filter(|row| (groups[*row as usize] as usize) < count).collect();
         sort(&[&keys], &mut rows, self.call.run.threads.count);
-        Ok(rows)
+        let plain = Call { filtered: false, order: Vec::new(), ..self.call.clone() };
+        let input = Sorted { call: &plain, columns, rows: &rows, groups, count };
+        collect::slots(&plain).map_or_else(|| input.by_rows(), |slots| input.by_columns(slots))
     }
 }
 
@@ -82,15 +90,16 @@ impl Slots for Buffered {
         let parts = self.parts.iter_mut().map(std::mem::take).filter(|parts| !parts.is_empty());
         let columns = parts.map(|parts| whole_column(&parts)).collect::<Result<Vec<_>, _>>()?;
         let groups = std::mem::take(&mut self.groups);
-        let sorted = self.sorted(&columns, &groups)?;
-        let plain = Call { filtered: false, order: Vec::new(), ..self.call.clone() };
-        let (done, rest) = sorted.split_at(sorted.partition_point(|row| (groups[*row as usize] as usize) < emitted));
-        let input = Sorted { call: &plain, columns: &columns, rows: done, groups: &groups, count: emitted };
-        let results = collect::slots(&plain).map_or_else(|| input.by_rows(), |slots| input.by_columns(slots))?;
+        let results = match percentile::of_groups(&self.call, &columns, &groups, emitted)? {
+            Some(results) => results,
+            None => self.consume_in_order(&columns, &groups, emitted)?,
+        };
         (self.count, self.bytes) = (self.count - emitted, 0);
-        if !rest.is_empty() {
+        if self.count > 0 {
+            let rest: Vec<u32> =
+                (0..groups.len() as u32).filter(|row| groups[*row as usize] as usize >= emitted).collect();
             self.groups = rest.iter().map(|row| groups[*row as usize] - emitted as u32).collect();
-            self.keep(&columns, rest.to_vec())?;
+            self.keep(&columns, rest)?;
         }
         Ok(results)
     }
@@ -135,32 +144,10 @@ impl Sorted<'_> {
             call.run.check_cancel()?;
             let rows;
             (rows, rest) = rest.split_at(rest.iter().take_while(|row| self.groups[**row as usize] == group).count());
-            out.push(
-                &percentile(call, &readers, rows)?
-                    .map_or_else(|| call.run.guarded(|| consumed(call, &readers, rows)), Ok)?,
-            )?;
+            out.push(&call.run.guarded(|| consumed(call, &readers, rows))?)?;
         }
         Ok(out.finish())
     }
-}
-
-/// Computes a percentile of sorted rows. Returns `None` unless the call has one valid fraction and its result is a
-/// float or one of the values.
-fn percentile(call: &Call, readers: &[Reader<'_>], rows: &[u32]) -> Result<Option<Datum>, SqlError> {
-    let ("percentile_cont" | "percentile_disc", [fractions, values], [first, ..]) = (call.name(), readers, rows) else {
-        return Ok(None);
-    };
-    let Datum::Float8(fraction @ 0.0..=1.0) = fractions.get(*first as usize)? else { return Ok(None) };
-    let value = |place: usize| values.get(rows[place] as usize);
-    if call.name() == "percentile_disc" {
-        return value(((fraction * rows.len() as f64).ceil() as usize).clamp(1, rows.len()) - 1).map(Some);
-    }
-    let position = fraction * (rows.len() - 1) as f64;
-    Ok(match (value(position.floor() as usize)?, value(position.ceil() as usize)?) {
-        (low, _) if position.fract() == 0.0 => Some(low),
-        (Datum::Float8(low), Datum::Float8(high)) => Some(Datum::Float8(low + position.fract() * (high - low))),
-        _ => None,
-    })
 }
 
 /// Passes sorted rows to the aggregate's own state.
