@@ -82,12 +82,36 @@ pub(crate) struct Decimal {
 }
 
 /// A rounding mode.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) enum Rounding {
     HalfAwayFromZero,
     TowardZero,
     Down,
     Up,
+}
+
+impl Rounding {
+    /// Returns the mode of the SQL function with this name.
+    pub(crate) fn of_function(name: &str) -> Option<Self> {
+        Some(match name {
+            "round" => Self::HalfAwayFromZero,
+            "trunc" => Self::TowardZero,
+            "floor" => Self::Down,
+            "ceil" | "ceiling" => Self::Up,
+            _ => return None,
+        })
+    }
+
+    /// Returns whether a quotient's magnitude must grow by one, given the remainder and the divisor.
+    #[inline]
+    pub(crate) fn is_up(self, rest: u128, divisor: u128, is_negative: bool) -> bool {
+        match self {
+            Self::HalfAwayFromZero => rest >= divisor - rest,
+            Self::TowardZero => false,
+            Self::Down => is_negative && rest != 0,
+            Self::Up => !is_negative && rest != 0,
+        }
+    }
 }
 
 const POWERS_OF_TEN: [i128; 39] = {
@@ -234,13 +258,7 @@ impl Decimal {
         }
         let unit = POWERS_OF_TEN.get(usize::from(self.scale - scale))?.unsigned_abs();
         let (quotient, rest) = div_rem(self.units.unsigned_abs(), unit);
-        let is_up = match rounding {
-            Rounding::HalfAwayFromZero => rest >= unit / 2,
-            Rounding::TowardZero => false,
-            Rounding::Down => self.units < 0 && rest != 0,
-            Rounding::Up => self.units > 0 && rest != 0,
-        };
-        let magnitude = (quotient + u128::from(is_up)).cast_signed();
+        let magnitude = (quotient + u128::from(rounding.is_up(rest, unit, self.units < 0))).cast_signed();
         Some(Self { units: if self.units < 0 { -magnitude } else { magnitude }, scale })
     }
 

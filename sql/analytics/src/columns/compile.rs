@@ -10,6 +10,7 @@ use super::forms::{Form, symbol};
 use super::inputs_of;
 use super::members::Members;
 use super::operation::{Operation, is_integer};
+use super::quotient::RoundedQuotient;
 use super::rows::ByRow;
 use super::step::{Call, Step};
 use super::via_text::{self, is_text};
@@ -144,7 +145,7 @@ impl Compiler {
         // Without a columnar part, the row evaluator saves the arrays between the calls.
         let is_columnar = |arg: &Step| !matches!(arg, Step::Input(_) | Step::Literal(_) | Step::Rows(_));
         let gains = operation.is_some() || form.is_some() || args.iter().any(is_columnar);
-        gains.then(|| Step::Call(Box::new(Call { operation, form, function, args, types, ty })))
+        gains.then(|| RoundedQuotient::or_call(Call { operation, form, function, args, types, ty }))
     }
 
     fn among(self, arg: &Tree, list: &[Tree], equal: &'static Function, negated: bool) -> Option<Step> {

@@ -24,6 +24,7 @@ mod forms;
 mod members;
 mod numbers;
 mod operation;
+mod quotient;
 mod repeats;
 mod retained;
 mod rows;

@@ -29,7 +29,7 @@ impl Values {
     }
 
     /// Returns an upper bound of the absolute values.
-    fn reach(&self) -> u64 {
+    pub(super) fn reach(&self) -> u64 {
         match self {
             Values::One(value) => value.unsigned_abs(),
             Values::Many(values) => reach(values),
@@ -157,7 +157,7 @@ impl Numbers {
     }
 
     /// Rescales the values to a greater scale. Returns `None` if that might overflow.
-    fn at_scale(&self, scale: u8) -> Option<Values> {
+    pub(super) fn at_scale(&self, scale: u8) -> Option<Values> {
         let factor = 10_i64.checked_pow(u32::from(scale - self.scale))?;
         if factor == 1 {
             return Some(self.values.clone());

@@ -18,6 +18,7 @@ use super::forms::Form;
 use super::members::Members;
 use super::numbers::{Numbers, Test};
 use super::operation::Operation;
+use super::quotient::RoundedQuotient;
 use super::rows::{ByRow, call_kernel, each_row};
 use super::{Batch, Repeats, arrow, via_text, where_valid};
 use crate::eval::RowExpr;
@@ -30,6 +31,7 @@ pub(super) enum Step {
     /// A non-volatile expression without columns, evaluated once per batch.
     Constant(RowExpr),
     Call(Box<Call>),
+    RoundedQuotient(Box<RoundedQuotient>),
     And(Vec<Step>),
     Or(Vec<Step>),
     Not(Box<Step>),
@@ -95,6 +97,7 @@ impl Step {
                 call.operation.is_none() && call.form.is_none_or(|form| form.is_costly)
                     || call.args.iter().any(Step::is_costly)
             }
+            Step::RoundedQuotient(quotient) => quotient.division.args.iter().any(Step::is_costly),
             Step::And(args) | Step::Or(args) | Step::Coalesce(args, _) | Step::Extreme { args, .. } => {
                 args.iter().any(Step::is_costly)
             }
@@ -123,6 +126,7 @@ impl Step {
                 false => Ok(Column::Same(Datum::Null)),
             },
             Step::Call(call) => call.apply(&all(&call.args, batch, live)?, batch, live),
+            Step::RoundedQuotient(quotient) => quotient.apply(&all(&quotient.division.args, batch, live)?, batch, live),
             Step::Case { branches, otherwise, ty } => case(branches, otherwise, *ty, batch, live),
             Step::Coalesce(args, ty) => coalesce(args, *ty, batch, live),
             Step::Extreme { greatest, args, ty } => extreme(*greatest, &all(args, batch, live)?, *ty, batch, live),
@@ -281,7 +285,12 @@ fn extreme(
 }
 
 impl Call {
-    fn apply(&self, args: &[Column], batch: &Batch<'_>, live: Option<&BooleanBuffer>) -> Result<Column, SqlError> {
+    pub(super) fn apply(
+        &self,
+        args: &[Column],
+        batch: &Batch<'_>,
+        live: Option<&BooleanBuffer>,
+    ) -> Result<Column, SqlError> {
         if args.iter().any(Column::is_null) {
             return Ok(Column::Same(Datum::Null));
         }

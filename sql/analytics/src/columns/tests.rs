@@ -3,7 +3,7 @@
 use cairn_sql_binder::tree::Expr as Tree;
 use cairn_sql_types::kernel::Function;
 use cairn_sql_types::numeric::Numeric;
-use cairn_sql_types::{Datum, SqlError, Type, TypeId, operators};
+use cairn_sql_types::{Datum, SqlError, Type, TypeId, functions, operators};
 use datafusion::arrow::array::ArrayRef;
 
 use super::operation::Operation;
@@ -199,6 +199,38 @@ fn conditions_guard_later_operands() {
         };
         let columns: Vec<_> = types.iter().map(|ty| column(&mut rng, *ty, 40)).collect();
         compare(&tree, &types, &columns, &format!("round {round}, {tree:?}"));
+    }
+}
+
+#[test]
+fn rounded_quotients_equal_those_that_round_twice() {
+    let mut rng = Rng(7);
+    let (types, ty) = ([TypeId::NUMERIC; 2], Type::plain(TypeId::NUMERIC));
+    let division = operators::exact("/", Some(ty.id), ty.id).expect("the operator exists").function;
+    // round and trunc with and without a scale, ceil and floor.
+    let roundings = [1707, 1708, 1709, 1710, 1711, 1712].map(|oid| functions::by_oid(oid).expect("it exists"));
+    for round in 0..20_000 {
+        let function = rng.pick(&roundings);
+        let mut args =
+            vec![call(&mut rng, division, 0), Tree::Const(Datum::Int4(round % 7 - 1), Type::plain(TypeId::INT4))];
+        args.truncate(function.args.len());
+        // Values next to powers of ten and their halves give quotients that are almost on a boundary.
+        let mut near_powers = || {
+            let (scale, digits) = (rng.below_bound(5) as u16, rng.below_bound(19) as u32);
+            let value = |_| {
+                let coefficient =
+                    rng.pick(&[1, -1, 2, 5, -5, 3, 15]) * 10_i128.pow(digits) + rng.pick(&[0, 0, 1, -1, 7]);
+                if rng.below_bound(9) == 0 {
+                    Datum::Null
+                } else {
+                    Datum::Numeric(Numeric::Finite { coefficient, scale })
+                }
+            };
+            (0..6).map(value).collect()
+        };
+        let columns = [near_powers(), near_powers()];
+        let tree = Tree::Call { function, args, ty };
+        compare(&tree, &types, &columns, &format!("round {round}, {tree:?}, {columns:?}"));
     }
 }
 
