@@ -14,6 +14,9 @@ use crate::columns::arrow;
 /// An offset is stored for every this many strings. The others are found by summing lengths.
 const STRIDE: usize = 32;
 
+/// The number of strings whose compression is interleaved, which hides the latency of the symbol lookups.
+const LANES: usize = 4;
+
 /// Strings encoded with one-byte codes for frequent substrings. Each string can be decoded on its own.
 pub(super) struct FsstTexts {
     pieces: Box<CompressorParts>,
@@ -34,21 +37,17 @@ impl FsstTexts {
         // The decoded strings get 32-bit offsets.
         i32::try_from(bytes).ok()?;
         let compressor = Compressor::train(&plain);
-        let mut codes = Vec::new();
-        let (mut starts, mut lengths) = (Vec::new(), Vec::with_capacity(plain.len()));
-        for (row, text) in plain.iter().enumerate() {
-            if row % STRIDE == 0 {
-                starts.push(u32::try_from(codes.len()).ok()?);
-            }
-            let more = compressor.compress(text);
-            lengths.push(more.len() as u64);
-            codes.extend_from_slice(&more);
-            if codes.len() > bytes / 4 * 3 {
-                return None;
-            }
+        // The first offset is that of the first string, and the compressor appends the end of each.
+        let (mut codes, mut offsets) = (Vec::new(), vec![0]);
+        compressor.compress_bulk_into::<LANES>(&plain, &mut codes, &mut offsets);
+        if codes.len() > bytes / 4 * 3 {
+            return None;
         }
-        codes.shrink_to_fit();
-        let (pieces, lengths) = (Box::new(compressor.into_parts()), PackedInts::new(lengths.iter().copied()));
+        // Shrinking in place might keep the space that was reserved for the worst case.
+        let codes = codes.as_slice().to_vec();
+        let starts = offsets.iter().step_by(STRIDE).map(|offset| *offset as u32).collect();
+        let lengths = PackedInts::new(offsets.windows(2).map(|ends| ends[1] - ends[0]));
+        let pieces = Box::new(compressor.into_parts());
         let plain_lengths = PackedInts::new(plain.iter().map(|text| text.len() as u64));
         Some(Self { pieces, codes, lengths, starts, plain_lengths, nulls: texts.nulls().cloned() })
     }
