@@ -13,8 +13,9 @@
 //! discarded at any time, which happens when it exceeds its memory limit, the feed ends, or the table's column
 //! definitions change.
 //!
-//! The first full scan requests the feed, and the second populates the cache. A scan rebuilds a part when it finds that
-//! a sixteenth of it has changed.
+//! A table's first full scan requests the feed, and its second populates the cache. That takes several times as long as
+//! a scan, and is wasted on a table that is scanned only once. A scan rebuilds a part when it finds that a sixteenth of
+//! it has changed.
 
 mod block;
 mod compressed;
@@ -29,7 +30,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use cairn_sql_catalog::schema::{Column, Table};
 use cairn_sql_types::Type;
 use cairn_txn::{ChangeFeed, KeyRange, SnapshotView, SpaceId, Timestamp, Written};
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 pub(crate) use self::block::Block;
 pub(crate) use self::scan::{CacheReader, CacheScan, Piece};
@@ -73,6 +74,8 @@ struct State {
     tables: FxHashMap<SpaceId, CachedTable>,
     /// The tables that a scan is currently loading, with the keys written meanwhile.
     loading: FxHashMap<SpaceId, Changed>,
+    /// The tables that have been scanned.
+    scanned: FxHashSet<SpaceId>,
     /// A counter for least-recently-used eviction.
     uses: u64,
 }
@@ -142,6 +145,7 @@ impl State {
             Written::Row(space, key) => self.note(space, key, at),
             Written::Dropped(space) => {
                 self.tables.remove(&space);
+                self.scanned.remove(&space);
             }
         });
         self.through = self.through.max(at);
@@ -203,16 +207,20 @@ impl ColumnCache {
         if bytes_max == 0 || view.is_own(table.space) || view.rows_about(table.space) < table_rows_min {
             return ScanMode::Rows;
         }
+        let mut state = self.state();
+        let is_first = state.scanned.insert(table.space);
         let Some(feed) = view.feed() else {
             view.ask_for_feed();
             return ScanMode::Rows;
         };
-        let mut state = self.state();
         match &state.feed {
             Some(known) if Arc::ptr_eq(known, feed) => {}
             // This view predates the feed that the cache uses.
             Some(known) if known.since() > feed.since() => return ScanMode::Rows,
-            _ => *state = State { feed: Some(feed.clone()), through: feed.since(), ..State::default() },
+            _ => {
+                let scanned = std::mem::take(&mut state.scanned);
+                *state = State { feed: Some(feed.clone()), through: feed.since(), scanned, ..State::default() };
+            }
         }
         let at = view.at();
         state.consume_feed(at);
@@ -228,7 +236,8 @@ impl ColumnCache {
         }
         // Populating requires that later commits are still in the feed, that no other scan is loading the table, and
         // that this transaction has not written to it.
-        if state.through > at
+        if is_first
+            || state.through > at
             || state.loading.contains_key(&table.space)
             || view.own_keys(table.space, KeyRange::ALL).next().is_some()
         {
