@@ -113,6 +113,27 @@ fn a_waiting_statement_does_not_block_the_transaction_that_it_waits_for() {
 }
 
 #[test]
+fn an_index_build_on_a_partition_reports_a_deadlock_through_the_parent() {
+    let server = Server::start(&SHARDED);
+    let [mut builder, mut writer, mut observer] = sessions(&server);
+    builder.ok(&format!(
+        "create table p (id int primary key, n int) partition by list (id) {PLACEMENT};
+         create table part partition of p for values in (1); create index i on part (n)"
+    ));
+    for statement in ["reindex table concurrently part", "drop index concurrently i"] {
+        writer.ok("begin; insert into part values (1, 1)");
+        builder.ask(statement);
+        observer.until_one_waits(60);
+        writer.ask("alter table part rename to other");
+        let renamed = writer.outcome();
+        writer.ok("rollback");
+        let mut outcomes = [renamed, builder.outcome()];
+        outcomes.sort();
+        assert_eq!(outcomes, ["40P01", "ok"], "{statement}");
+    }
+}
+
+#[test]
 fn a_serialization_failure_names_the_remedy_if_the_level_is_the_built_in_default() {
     let server = Server::start(&[]);
     let mut writer = server.connect();

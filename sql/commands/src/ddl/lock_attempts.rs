@@ -74,13 +74,14 @@ impl LockAttempts {
 
     /// Locks all tables in time. Otherwise it locks none, and returns a table and the transactions that block it.
     async fn request(
-        &self,
+        &mut self,
         backend: &mut Backend,
         deadline: Option<Instant>,
     ) -> Result<Option<(Oid, Vec<TxnId>)>, Failure> {
         let (core, mark) = (backend.core.clone(), backend.with_txn(Shard::lock_mark));
         let end = core.instant() + self.wait;
-        for &(table, mode) in &self.locks {
+        for at in 0..self.locks.len() {
+            let (table, mode) = self.locks[at];
             let tag = locks::table_tag(backend.database.catalog_spaces.objects, table);
             match backend.with_txn(|shard, txn| tag.lock_at_snapshot(shard, txn, mode, Wait::Wait)) {
                 Ok(Lock::Queued(ticket)) => {
@@ -94,7 +95,11 @@ impl LockAttempts {
                     backend.activity.wait_event.set(None);
                 }
                 Ok(_) => continue,
-                Err(TxnError::Deadlock(_)) if backend.with_txn(Shard::lock_mark) > mark => {}
+                // Backing off breaks only a cycle through this attempt's locks. The next attempt starts with this
+                // table, so that it reports any other cycle.
+                Err(TxnError::Deadlock(_)) if backend.with_txn(Shard::lock_mark) > mark => {
+                    self.locks[..=at].rotate_right(1);
+                }
                 Err(error) => return Err(error.into()),
             }
             let blockers = backend.with_txn(|shard, txn| shard.blockers(txn.id()));
