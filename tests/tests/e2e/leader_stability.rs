@@ -333,6 +333,7 @@ fn the_log_reports_what_recovery_replayed() {
         let value = line.split(' ').find_map(|word| word.strip_prefix(name)?.strip_prefix('='));
         value.and_then(|value| value.parse().ok()).unwrap_or_else(|| panic!("no {name} in {line}"))
     };
-    // Only a later WAL record shows that an entry is committed.
-    assert_eq!((field("replayed_transactions"), field("undecided_entries")), (24, 1), "{line}");
+    // Only a later WAL record shows that an entry is committed. The new cluster may also have committed its own.
+    assert_eq!(field("undecided_entries"), 1, "{line}");
+    assert!((24..field("wal_records")).contains(&field("replayed_transactions")), "{line}");
 }

@@ -159,6 +159,8 @@ fn configured_replica_set_without_its_data_is_rejected() {
     std::fs::remove_dir_all(&data).expect("it was made anew");
     std::fs::rename(&aside, &data).expect("it is there");
     hot.restart().expect("it has its rows");
+    // The kill may have left the insert's part in doubt, and a read that meets it can fail with 40001.
+    eventually(60, "the rows are readable", || tiers.coordinator.connect().query("select count(*) from t").is_ok());
     assert_eq!(tiers.coordinator.connect().ok("select count(*) from t").value(), "100");
 
     let hot = &mut tiers.remote[1].instances[0];
