@@ -134,6 +134,26 @@ fn an_index_build_on_a_partition_reports_a_deadlock_through_the_parent() {
 }
 
 #[test]
+fn index_builds_that_wait_for_each_other_outside_the_queue_end() {
+    let server = Server::start(&SHARDED);
+    let [mut a, mut b, mut reader, mut observer] = sessions(&server);
+    a.ok(&format!(
+        "create table p (id int primary key, n int) partition by list (id) {PLACEMENT}; create index on p (n);
+         create table one partition of p for values in (1); create table two partition of p for values in (2)"
+    ));
+    reader.ok("begin; lock table p in access share mode");
+    a.ask("reindex table concurrently one");
+    b.ask("reindex table concurrently two");
+    let started = "select count(*) from pg_stat_activity
+        where query like 'reindex%' and (wait_event = 'virtualxid' or state = 'idle')";
+    cairn_tests::eventually(60, "both wait, or one has failed", || observer.ok(started).value() == "2");
+    reader.ok("commit");
+    let mut outcomes = [a.outcome(), b.outcome()];
+    outcomes.sort();
+    assert_eq!(outcomes, ["40P01", "ok"]);
+}
+
+#[test]
 fn a_serialization_failure_names_the_remedy_if_the_level_is_the_built_in_default() {
     let server = Server::start(&[]);
     let mut writer = server.connect();

@@ -8,6 +8,7 @@ use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::transaction::ddl_locks::ClosedTables;
 use cairn_sql_exec::transaction::locks;
+use cairn_sql_types::SqlError;
 use cairn_txn::{Lock, Shard, TableLockMode, TxnError, TxnId, Wait};
 
 use super::locking::lock_timeout_error;
@@ -22,6 +23,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The number of such checks after which it repeats its request, which detects a deadlock.
 const POLLS_MAX: usize = 100;
+
+/// After this time, the statement also searches for a cycle of waits, once in this many checks. The lock table cannot
+/// see a cycle in which two statements wait outside the queue.
+const DEADLOCK_TIMEOUT: Duration = Duration::from_secs(1);
+const POLLS_PER_SEARCH: usize = 10;
 
 /// The attempts of one statement to lock some tables.
 pub(super) struct LockAttempts {
@@ -46,7 +52,7 @@ impl LockAttempts {
         }
         let core = backend.core.clone();
         let since = *self.first_request.get_or_insert_with(|| core.instant());
-        let Some((table, blockers)) = self.request(backend, deadline).await? else {
+        let Some((table, mut blockers)) = self.request(backend, deadline).await? else {
             self.closed.record_grants(backend, &self.locks);
             return Ok(true);
         };
@@ -56,12 +62,13 @@ impl LockAttempts {
         let tag = locks::table_tag(backend.database.catalog_spaces.objects, table);
         let lock_timeout = Duration::from_millis(backend.settings.decoded().lock_timeout_ms);
         self.queues = false;
-        for _ in 0..POLLS_MAX {
-            backend.activity.wait_event.set(Some(("Lock", "virtualxid", core.now())));
-            let slept = backend.interruptible(deadline, core.sleep(POLL_INTERVAL)).await;
-            backend.activity.wait_event.set(None);
-            slept?;
-            if core.with_shard(|shard| blockers.iter().all(|txn| tag.held_mode(shard, *txn).is_none())) {
+        let holds = |txn: &TxnId| core.with_shard(|shard| tag.held_mode(shard, *txn).is_some());
+        blockers.retain(holds);
+        for poll in 1..=POLLS_MAX {
+            let seeks_cycle = poll % POLLS_PER_SEARCH == 0 && core.instant() >= since + DEADLOCK_TIMEOUT;
+            pause(backend, &blockers, seeks_cycle, deadline).await?;
+            blockers.retain(holds);
+            if blockers.is_empty() {
                 self.wait = self.wait.saturating_add(self.wait / 8);
                 self.queues = true;
                 break;
@@ -109,6 +116,32 @@ impl LockAttempts {
         }
         Ok(None)
     }
+}
+
+/// Sleeps until the next check. Meanwhile the session's blockers are visible to deadlock searches and in
+/// `pg_blocking_pids`.
+async fn pause(
+    backend: &Backend,
+    blockers: &[TxnId],
+    seeks_cycle: bool,
+    deadline: Option<Instant>,
+) -> Result<(), SqlError> {
+    let (core, activity) = (&backend.core, &backend.activity);
+    let sessions = core.sessions.all();
+    let process = |txn: &TxnId| {
+        let session = sessions.iter().find(|session| session.txn.get() == *txn);
+        session.map(|session| session.process).or_else(|| core.proxy_lock_owner(*txn))
+    };
+    activity.remote_blockers.replace(blockers.iter().filter_map(process).filter(|it| *it != backend.process).collect());
+    drop(sessions);
+    activity.wait_event.set(Some(("Lock", "virtualxid", core.now())));
+    let paused = match seeks_cycle.then(|| core.detect_deadlock(backend.process)).flatten() {
+        Some(deadlock) => Err(deadlock),
+        None => backend.interruptible(deadline, core.sleep(POLL_INTERVAL)).await,
+    };
+    activity.wait_event.set(None);
+    activity.remote_blockers.take();
+    paused
 }
 
 /// Locks tables in ACCESS EXCLUSIVE mode.

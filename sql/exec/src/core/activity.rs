@@ -118,7 +118,8 @@ pub struct SessionActivity {
     pub txn: Cell<TxnId>,
     /// The text of its last statement, truncated.
     pub query: RefCell<String>,
-    /// The sessions that block its participant on another replica set.
+    /// The sessions that block it outside the lock queues, such as those that its participant waits for on another
+    /// replica set.
     pub remote_blockers: RefCell<Vec<i32>>,
     /// `wait_event_type`, `wait_event`, and the start of the wait.
     pub wait_event: Cell<Option<(&'static str, &'static str, i64)>>,

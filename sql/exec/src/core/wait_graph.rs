@@ -60,6 +60,7 @@ fn lock_waits(core: &Core, client_of: impl Fn(&SessionActivity) -> Option<i32>) 
             continue;
         };
         let mut blockers = core.advisory.blockers(session.process);
+        blockers.extend_from_slice(&session.remote_blockers.borrow());
         let (mut open, mut seen) = (blocking(session.txn.get()), BTreeSet::new());
         open.extend(core.timestamps.awaited_parts.borrow().get(&session.process));
         while let Some(txn) = open.pop() {
