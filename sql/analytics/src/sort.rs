@@ -7,6 +7,7 @@ use cairn_base::key::KeyOrder;
 use cairn_sql_types::compare::{compare, unpadded};
 use cairn_sql_types::{SqlError, SqlState, TypeId, guard};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, UInt32Array};
+use datafusion::arrow::buffer::BooleanBuffer;
 use datafusion::arrow::compute::concat;
 
 use crate::columns::{Repeats, arrow};
@@ -62,10 +63,13 @@ impl SortKeys {
         if let [word] = self.0.as_slice() { Some(&word.codes) } else { None }
     }
 
-    /// Returns whether two rows have different keys.
-    #[inline]
-    pub(crate) fn differ(&self, a: u32, b: u32) -> bool {
-        self.0.iter().any(|word| word.codes[a as usize] != word.codes[b as usize])
+    /// Returns the positions in `rows` whose keys differ from those of the row before.
+    pub(crate) fn changes(&self, rows: &[u32]) -> BooleanBuffer {
+        self.0.iter().fold(BooleanBuffer::new_unset(rows.len()), |changes, word| {
+            // A loop without branches overlaps its cache misses.
+            let codes: Vec<u64> = rows.iter().map(|row| word.codes[*row as usize]).collect();
+            &changes | &BooleanBuffer::collect_bool(rows.len(), |at| codes[at] != codes[at.saturating_sub(1)])
+        })
     }
 }
 
@@ -113,10 +117,12 @@ fn sorted<T: Ord + Send>(mut keys: Vec<T>, threads: usize) -> Vec<T> {
 
 /// Splits the keys at their median, and sorts the lower half on a new thread, which inherits this one's low priority.
 fn sort_on_threads<T: Ord + Send>(keys: &mut [T], threads: usize) {
+    // With its own closure, this crate compiles the sort. Otherwise it may link to the copy of an unoptimized crate.
+    let order = |a: &T, b: &T| a.cmp(b);
     if threads < 2 || keys.len() < PARALLEL_ROWS_MIN {
-        return keys.sort_unstable();
+        return keys.sort_unstable_by(order);
     }
-    let (lower, _, upper) = keys.select_nth_unstable(keys.len() / 2);
+    let (lower, _, upper) = keys.select_nth_unstable_by(keys.len() / 2, order);
     let is_shared = std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().name("analytics".to_owned());
         let started = thread.spawn_scoped(scope, || sort_on_threads(lower, threads / 2));
@@ -124,7 +130,7 @@ fn sort_on_threads<T: Ord + Send>(keys: &mut [T], threads: usize) {
         started.is_ok()
     });
     if !is_shared {
-        lower.sort_unstable();
+        lower.sort_unstable_by(order);
     }
 }
 

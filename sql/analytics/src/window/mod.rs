@@ -130,10 +130,10 @@ impl Sorted {
         let (partition, order) = (keys(&call.partition)?, keys(&call.order)?);
         sort(&[&partition, &order], &mut rows, run.threads.count);
         run.between_batches()?;
-        let begins = |at: &usize| *at == 0 || partition.differ(rows[at - 1], rows[*at]);
-        let starts = (0..rows.len()).filter(begins).chain([rows.len()]).collect();
-        let differs = BooleanBuffer::collect_bool(rows.len(), |at| at > 0 && order.differ(rows[at - 1], rows[at]));
-        Ok(Self { rows, starts, differs })
+        let mut starts = Vec::from_iter((!rows.is_empty()).then_some(0));
+        starts.extend(partition.changes(&rows).set_indices());
+        starts.push(rows.len());
+        Ok(Self { differs: order.changes(&rows), rows, starts })
     }
 
     /// Calls `visit` with the first position and the peer groups of each partition.
