@@ -4,14 +4,20 @@ use std::cmp::Ordering;
 
 use cairn_sql_types::compare::{compare, compare_floats, unpadded};
 use cairn_sql_types::{Datum, SqlError, TypeId};
-use datafusion::arrow::array::{ArrayRef, AsArray};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray};
+use datafusion::arrow::buffer::ScalarBuffer;
 use datafusion::logical_expr::EmitTo;
 
 use super::size_of_datum;
 use super::typed::{Rows, Slots, stated, written};
 use crate::columns::float_bits;
 use crate::decimal::Decimal;
+use crate::sort::prefix;
+use crate::sortable::ordinals;
 use crate::value::Reader;
+
+/// The least average number of rows per group in a batch for which [`Bests::candidates`] is used.
+const ROWS_PER_GROUP_MIN: usize = 16;
 
 /// Creates the states, unless the type is another.
 pub(super) fn slots(ty: TypeId, greatest: bool) -> Option<Box<dyn Slots>> {
@@ -33,6 +39,28 @@ fn heap_bytes(value: &Datum) -> usize {
 }
 
 impl Bests {
+    /// Narrows the rows to those that may be the best of their group in this batch, by comparing integers. Returns `None`
+    /// if the groups are too many for that to pay off, or the values have no such integers.
+    fn candidates<'a>(&self, column: &ArrayRef, rows: &Rows<'a>) -> Option<Rows<'a>> {
+        if self.values.len() > column.len() / ROWS_PER_GROUP_MIN {
+            return None;
+        }
+        let codes: ScalarBuffer<i64> = match column.as_string_view_opt() {
+            Some(texts) if self.ty == TypeId::BPCHAR => {
+                (0..texts.len()).map(|row| prefix(unpadded(texts.value(row)))).collect()
+            }
+            Some(texts) => (0..texts.len()).map(|row| prefix(texts.value(row))).collect(),
+            None => ordinals(column, self.ty)?.0,
+        };
+        let (flip, mut least) = (if self.wins.is_gt() { -1 } else { 0 }, vec![i64::MAX; self.values.len()]);
+        rows.each(|row, group| {
+            if (codes[row] ^ flip) < least[group] {
+                least[group] = codes[row] ^ flip;
+            }
+        });
+        Some(rows.filtered(|row, group| (codes[row] ^ flip) == least[group]))
+    }
+
     /// `order` compares a row with a best value, if it can do so without a datum.
     fn offer(
         &mut self,
@@ -62,6 +90,8 @@ impl Slots for Bests {
     }
 
     fn update(&mut self, column: &ArrayRef, rows: &Rows<'_>) -> Result<(), SqlError> {
+        let candidates = self.candidates(column, rows);
+        let rows = candidates.as_ref().unwrap_or(rows);
         if let Some(texts) = column.as_string_view_opt() {
             let is_padded = self.ty == TypeId::BPCHAR;
             return self.offer(column, rows, |row, best| match best {

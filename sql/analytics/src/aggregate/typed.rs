@@ -71,6 +71,14 @@ impl<'a> Rows<'a> {
         Self { columns, groups, counted }
     }
 
+    /// Keeps the selected rows for which `keep` is true. It receives every row and its group.
+    #[inline]
+    pub(super) fn filtered(&self, keep: impl Fn(usize, usize) -> bool) -> Self {
+        let kept = BooleanBuffer::collect_bool(self.groups.len(), |row| keep(row, self.groups[row]));
+        let counted = Some(self.counted.as_ref().map_or_else(|| kept.clone(), |counted| counted & &kept));
+        Self { columns: self.columns, groups: self.groups, counted }
+    }
+
     /// Calls `act` with each row and its group.
     #[inline]
     pub(super) fn each(&self, mut act: impl FnMut(usize, usize)) {
