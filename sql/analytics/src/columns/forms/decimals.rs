@@ -1,12 +1,14 @@
 //! Forms of `numeric` functions, for values that fit into a view. Each row has its own scale, as quotients do.
 
 use std::cmp::Ordering;
+use std::sync::Arc;
 
 use cairn_sql_types::numeric::NumericLimit;
 use cairn_sql_types::{Datum, TypeId};
-use datafusion::arrow::array::AsArray;
+use datafusion::arrow::array::{AsArray, Int64Array};
 
-use super::{Args, Column, Comparer, Compute, Numbers, comparison};
+use super::{Args, Column, Comparer, Compute, Numbers, Values, comparison};
+use crate::columns::reach;
 use crate::decimal::{Decimal, Rounding, array_of_decimals};
 
 pub(super) fn of(name: &str, args: &[TypeId]) -> Option<Compute> {
@@ -29,13 +31,26 @@ pub(super) fn of(name: &str, args: &[TypeId]) -> Option<Compute> {
             let a = args.decimals(0)?;
             args.to_integers(|row| a.get(row)?.rescaled(0, Rounding::HalfAwayFromZero)?.units.try_into().ok())
         },
-        ("float8", [T::NUMERIC]) => |args| {
-            let a = args.decimals(0)?;
-            args.to_floats(|row| Some(a.get(row)?.to_f64()))
-        },
+        ("float8", [T::NUMERIC]) => floats,
         _ => return None,
     };
     Some(compute)
+}
+
+/// Casts to `double precision`.
+fn floats(args: &Args<'_>) -> Option<Column> {
+    match args.columns[0].numbers(TypeId::NUMERIC) {
+        // The quotient is correctly rounded if both operands are exact.
+        Some(Numbers { values: Values::Many(units), scale: scale @ ..=18, .. }) if reach(&units) <= 1 << 53 => {
+            let unit = 10_i64.pow(scale.into()) as f64;
+            let bits = units.iter().map(|units| (*units as f64 / unit).to_bits().cast_signed()).collect();
+            Some(Column::Array(Arc::new(Int64Array::new(bits, args.wanted.clone()))))
+        }
+        _ => {
+            let a = args.decimals(0)?;
+            args.to_floats(|row| Some(a.get(row)?.to_f64()))
+        }
+    }
 }
 
 /// Divides. A constant divisor is analyzed once.

@@ -6,14 +6,17 @@ use cairn_sql_types::compare::unpadded;
 use cairn_sql_types::functions::strings;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, TypeId, guard};
-use datafusion::arrow::array::{AsArray, StringViewArray, StringViewBuilder};
+use datafusion::arrow::array::{AsArray, MAX_INLINE_VIEW_LEN, StringViewArray, StringViewBuilder};
 
 use super::{Args, Column, Compute, Form};
 
 pub(super) fn of(name: &str, args: &[TypeId]) -> Option<Form> {
     use TypeId as T;
     let cheap: Compute = match (name, args) {
-        ("length" | "char_length" | "character_length", [T::TEXT]) => |args| measured(args, strings::char_count),
+        ("length" | "char_length" | "character_length", [T::TEXT]) => |args| match args.texts(0)?.is_ascii() {
+            true => measured(args, |text| text.len() as i32),
+            false => measured(args, strings::char_count),
+        },
         ("length" | "char_length" | "character_length", [T::BPCHAR]) => {
             |args| measured(args, |text| strings::char_count(unpadded(text)))
         }
@@ -47,7 +50,14 @@ fn building(name: &str, args: &[TypeId]) -> Option<Compute> {
             let start = args.integers(1)?;
             let length = if args.columns.len() > 2 { Some(args.integers(2)?) } else { None };
             let length = |row| length.as_ref().map(|length| length.get(row) as i32);
-            sliced(args, |text, row| strings::substring(text, start.get(row) as i32, length(row)).ok())
+            let is_ascii = args.texts(0)?.is_ascii();
+            sliced(args, |text, row| match (start.get(row) as i32, length(row)) {
+                (start @ 1.., Some(length @ 0..)) if is_ascii => {
+                    let start = text.len().min(start as usize - 1);
+                    text.get(start..text.len().min(start + length as usize))
+                }
+                (start, length) => strings::substring(text, start, length).ok(),
+            })
         },
         ("split_part", [T::TEXT, T::TEXT, T::INT4]) => |args| {
             let (delimiter, field) = (args.texts(1)?, args.integers(2)?);
@@ -118,6 +128,22 @@ impl<'a> Texts<'a> {
             Self::One(text) => text,
             Self::Many(texts) => texts.value(row),
         }
+    }
+
+    /// Returns whether all strings are known to be ASCII. Buffers that the batch uses only a little of are not examined.
+    fn is_ascii(&self) -> bool {
+        /// The high bits of the bytes that a view holds inline.
+        const HIGH_BITS: u128 = 0x8080_8080_8080_8080_8080_8080 << 32;
+        let Self::Many(texts) = self else { return false };
+        let (mut used, mut inline) = (0, 0);
+        for view in texts.views() {
+            used += *view as u32 as usize;
+            inline |= if *view as u32 <= MAX_INLINE_VIEW_LEN { *view } else { 0 };
+        }
+        let buffers = texts.data_buffers();
+        inline & HIGH_BITS == 0
+            && buffers.iter().map(|buffer| buffer.len()).sum::<usize>() <= 4 * used
+            && buffers.iter().all(|buffer| buffer.is_ascii())
     }
 }
 
@@ -198,27 +224,50 @@ fn like(args: &Args<'_>, wanted: bool) -> Option<Column> {
     })
 }
 
-/// Computes ILIKE with a constant pattern. Only rows that contain its longest literal are matched against it.
+/// Computes ILIKE with a constant pattern. The batch is lowered as one string, and only rows in which the pattern's
+/// longest literal starts are matched.
 fn ilike(args: &Args<'_>, wanted: bool) -> Option<Column> {
-    let lower = |text: &str, out: &mut String| match args.context.settings.ascii_ctype || text.is_ascii() {
-        true => {
-            text.clone_into(out);
-            out.make_ascii_lowercase();
-        }
-        false => *out = strings::lower_by_ctype(&args.context, text),
-    };
-    let (text, mut lowered, mut pattern) = (args.texts(0)?, String::new(), String::new());
-    lower(args.constant_text(1)?, &mut pattern);
+    let (pattern, _) = lowered(args, [args.constant_text(1)?].into_iter());
+    let text = args.texts(0)?;
+    let (all, ends) = lowered(args, (0..args.rows).map(|row| if args.is_wanted(row) { text.get(row) } else { "" }));
     let literal = pattern.split(['%', '_']).max_by_key(|part| part.len()).filter(|_| !pattern.contains('\\'));
-    let finder = memchr::memmem::Finder::new(literal.unwrap_or_default());
+    let literal = literal.unwrap_or_default();
+    let (finder, is_search) = (memchr::memmem::Finder::new(literal), pattern == format!("%{literal}%"));
+    let mut found = finder.find(all.as_bytes());
     args.to_booleans(|row| {
-        lower(text.get(row), &mut lowered);
-        if finder.find(lowered.as_bytes()).is_none() {
-            return Some(!wanted);
+        let (start, end) = (row.checked_sub(1).map_or(0, |before| ends[before]), ends[row]);
+        if found.is_some_and(|at| at < start) {
+            found = finder.find(&all.as_bytes()[start..]).map(|at| start + at);
+        }
+        let has_literal = found.is_some_and(|at| at + literal.len() <= end);
+        if is_search || !has_literal {
+            return Some(has_literal == wanted);
         }
         args.run.check_cancel().ok()?;
-        Some(strings::like(&lowered, &pattern).ok()? == wanted)
+        Some(strings::like(&all[start..end], &pattern).ok()? == wanted)
     })
+}
+
+/// Concatenates strings in lower case, and returns the end of each.
+fn lowered<'a>(args: &Args<'_>, texts: impl Iterator<Item = &'a str> + Clone) -> (String, Vec<usize>) {
+    let bytes = texts.clone().map(str::len).sum();
+    guard::reserve(bytes);
+    let mut all = String::with_capacity(bytes);
+    let append = |all: &mut String, text: &str| {
+        all.push_str(text);
+        all.len()
+    };
+    let mut ends: Vec<usize> = texts.clone().map(|text| append(&mut all, text)).collect();
+    if !(args.context.settings.ascii_ctype || all.is_ascii()) {
+        all.clear();
+        let lower = |text: &str| match text.is_ascii() {
+            true => append(&mut all, text),
+            false => append(&mut all, &strings::lower_by_ctype(&args.context, text)),
+        };
+        ends = texts.map(lower).collect();
+    }
+    all.make_ascii_lowercase();
+    (all, ends)
 }
 
 /// Matches a constant regular expression.
