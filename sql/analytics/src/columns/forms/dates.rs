@@ -168,12 +168,27 @@ fn extracted(args: &Args<'_>) -> Option<Column> {
         _ => return None,
     };
     if args.ty == TypeId::NUMERIC && ty == TypeId::DATE {
+        if let Some(units) = by_day(&values, |days| field(days, 0)) {
+            return Some(args.numbers(units, scale));
+        }
         let days = |row| Some(values.get(row) as i32).filter(|days| !is_infinite_date(*days));
         return fields(args, scale, |row| Some(field(days(row)?, 0)));
     }
     fields(args, scale, |row| {
         local_time(values.get(row), ty, zone(args)).map(split).map(|(days, micros)| field(days, micros))
     })
+}
+
+/// Computes a function of dates once for each day of their range. Returns `None` unless the range is short and finite.
+fn by_day(dates: &Values, compute: impl Fn(i32) -> i64) -> Option<Vec<i64>> {
+    let Values::Many(dates) = dates else { return None };
+    let widen = |(first, last): (i32, i32), date: &i64| (first.min(*date as i32), last.max(*date as i32));
+    let (first, last) = dates.iter().fold((i32::MAX, i32::MIN), widen);
+    if last.abs_diff(first) as usize >= dates.len() / 2 || is_infinite_date(first) || is_infinite_date(last) {
+        return None;
+    }
+    let results: Vec<i64> = (first..=last).map(compute).collect();
+    Some(dates.iter().map(|date| results[(*date as i32 - first) as usize]).collect())
 }
 
 fn year(days: i32) -> i32 {
