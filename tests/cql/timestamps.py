@@ -205,4 +205,22 @@ def invalid_timestamps_say_why() -> None:
     refused(session, "ALTER TABLE t WITH gc_grace_seconds = -1", "gc_grace_seconds", ConfigurationException)
 
 
+@check
+def keys_that_sql_would_merge_are_refused() -> None:
+    run(session, "CREATE TABLE merged (p decimal, c double, s int static, v int, PRIMARY KEY (p, c))")
+    run(session, "INSERT INTO merged (p, c, v) VALUES (2.0, 0.0, 1); INSERT INTO merged (p, s) VALUES (3.0, 1)")
+    insert = "INSERT INTO merged (p, c, v) VALUES"
+    for text, message in [
+        (f"{insert} (2.0, -0.0, 2)", "-0.0"),
+        ("SELECT v FROM merged WHERE p = 2.0 AND c IN (1, -0.0)", "-0.0"),
+        (f"{insert} (2.00, 5, 2)", "scale"),
+        (f"{insert} (3, 5, 2)", "scale"),
+        ("DELETE FROM merged WHERE p = 2", "scale"),
+        ("SELECT v FROM merged WHERE p = 2.00", "scale"),
+        (f"BEGIN BATCH {insert} (4.0, 1, 1) {insert} (4.00, 1, 2) APPLY BATCH", "scale"),
+    ]:
+        refused(session, text, message)
+    expect("SELECT c, v FROM merged WHERE p IN (2.0, 4.0)", (0.0, 1))
+
+
 main("timestamps")

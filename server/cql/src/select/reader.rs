@@ -17,6 +17,7 @@ use crate::expr::Scope;
 use crate::restrictions::Subject;
 use crate::schema::{Kind, Table};
 use crate::sql::Conditions;
+use crate::storage::distinct_keys::{check_scales, check_zeros, has_decimal_partition_key};
 use crate::storage::row::Cell;
 use crate::storage::{Bound, Store};
 
@@ -114,6 +115,12 @@ impl<'a> Reader<'a> {
     async fn read_named_partitions(&mut self) -> Result<()> {
         let (table, length) = (self.table, self.table.partition_len);
         let keys = self.page.select.restrictions.keys(table, &self.page.scope)?;
+        check_zeros(table, &keys)?;
+        if has_decimal_partition_key(table) {
+            for key in &keys {
+                Box::pin(check_scales(self.session, table, key)).await?;
+            }
+        }
         let mut keys = keys.iter().map(|key| table.rows.encode_key(0, key)).collect::<Result<Vec<_>>>()?;
         let compare_partitions = |a: &[Datum], b: &[Datum]| table.rows.compare_keys(&a[..length], b);
         keys.retain(|key| compare_partitions(key, &self.start.key).is_ge());

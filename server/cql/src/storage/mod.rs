@@ -4,6 +4,7 @@
 //! primary key has a hidden sort key in its place.
 
 pub(crate) mod convert;
+pub(crate) mod distinct_keys;
 mod read;
 pub(crate) mod row;
 mod timestamps;

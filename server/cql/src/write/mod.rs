@@ -26,6 +26,7 @@ use crate::expr::{Scope, Term};
 use crate::restrictions::{Restrictions, check_key_count};
 use crate::schema::{Origin, Table, options};
 use crate::sql::transact;
+use crate::storage::distinct_keys::{check_scales, check_zeros, has_decimal_partition_key};
 use crate::storage::row::{Timestamp, null_if_empty};
 use crate::{Error, Result, Type, Value, invalid};
 
@@ -122,6 +123,7 @@ impl<'a> WriteSet<'a> {
         if table.partition_len == 1 && table.origin == Origin::Cql && keys.iter().any(|key| is_empty(&key[0])) {
             invalid!("Key may not be empty");
         }
+        check_zeros(table, &keys)?;
         if let Some(condition) = &write.condition {
             if self.checks.first().is_some_and(|first| !std::ptr::eq(first.table, table)) {
                 invalid!("The conditions of a batch cannot span multiple tables");
@@ -185,7 +187,7 @@ impl<'a> WriteSet<'a> {
         }
         let time = RequestTime::new(timestamp, is_conditional);
         let mut response = match &self.mutations[..] {
-            [only] if only.table.tombstones.is_none() && !is_conditional => {
+            [only] if only.table.tombstones.is_none() && !is_conditional && !has_decimal_partition_key(only.table) => {
                 match only.apply_blindly(session, time).await? {
                     true => Response::void(),
                     false => Box::pin(self.apply(session, time, false)).await?,
@@ -205,15 +207,27 @@ impl<'a> WriteSet<'a> {
     async fn apply(&self, session: &mut Session, time: RequestTime, tries_blindly: bool) -> Result<Response> {
         let steps = self.steps();
         let work = async |session: &mut Session| -> Result<Response> {
+            self.check_scales(session).await?;
             let (is_applied, response) = condition::test_all(session, &self.checks, self.batch.is_some()).await?;
             for step in steps.iter().filter(|_| is_applied) {
                 if !(tries_blindly && step.len() == 1 && step[0].apply_blindly(session, time).await?) {
                     mutation::apply_to_old_row(session, step, time).await?;
                 }
             }
+            if self.mutations.len() > 1 {
+                // The request's own keys may differ from each other.
+                self.check_scales(session).await?;
+            }
             Ok(response)
         };
         transact(session, Mode::ReadWrite, work).await
+    }
+
+    async fn check_scales(&self, session: &mut Session) -> Result<()> {
+        for Mutation { table, key, .. } in self.mutations.iter().filter(|own| has_decimal_partition_key(own.table)) {
+            Box::pin(check_scales(session, table, key)).await?;
+        }
+        Ok(())
     }
 }
 
