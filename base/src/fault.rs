@@ -99,6 +99,7 @@ mod selected {
         NoRewrite: "recovery does not rewrite the tail that no later batch confirms as durable",
         NoWitness: "recovery truncates the log at corruption without checking for later durable batches",
         CollectTooMuch: "memtx collects up to the newest commit, whatever the watermark",
+        PruneForgetsSnapshots: "memtx prunes the versions that only the oldest snapshots can see",
         ImageNotSynced: "memtx renames a checkpoint file without syncing it",
         ImageNameNotSynced: "memtx does not sync the directory of a new checkpoint file",
         CursorSkipsARow: "a memtx cursor loses a row between two rounds",

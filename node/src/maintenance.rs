@@ -212,6 +212,7 @@ impl Maintenance {
                         tracing::debug!(%error, "cannot remove dropped tables from the history yet");
                     }
                     self.publish_metrics();
+                    self.owner.on_shard(&mut Shard::publish_snapshots);
                     self.collect_on_appliers();
                     garbage = self.collect_on_core();
                     if last_note.0.elapsed() >= NOTE_EVERY {

@@ -5,10 +5,13 @@ use std::sync::Arc;
 use cairn_base::{EngineCode, SpaceId, Timestamp};
 use cairn_engine_api::{Cursor, Direction, Engine, EngineError, KeyRange};
 
+use crate::retained::Retained;
+
 /// Table of engines by [`EngineCode`]. Cheap to clone; the same on all threads.
 #[derive(Clone, Debug, Default)]
 pub struct Engines {
     by_code: Arc<[Option<Registered>]>,
+    pub(crate) retained: Arc<Retained>,
 }
 
 /// An engine and its cached capabilities.
@@ -57,7 +60,7 @@ impl Engines {
             };
             by_code[slot] = Some(Registered { engine, resident, slow_apply, admission });
         }
-        Self { by_code: by_code.into() }
+        Self { by_code: by_code.into(), retained: Arc::default() }
     }
 
     /// Returns the highest timestamp floor of all engines. New commits must be above it.

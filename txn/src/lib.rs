@@ -111,6 +111,7 @@ mod read_watermark;
 mod reader_transaction;
 mod readset;
 pub mod record;
+mod retained;
 mod run;
 mod shard;
 mod shared_clock;

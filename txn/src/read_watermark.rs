@@ -114,6 +114,16 @@ impl ReadWatermark {
         oldest(wanted, self.cores.iter().flat_map(|core| [&core.held, &core.plain.oldest, &core.tracked.oldest]))
     }
 
+    /// Like [`Self::gc_watermark`], but only running statements lower the result. Adds the open snapshots to `points`.
+    pub(crate) fn list_snapshots(&self, wanted: Timestamp, points: &mut Vec<Timestamp>) -> Timestamp {
+        self.forgotten.fetch_max(wanted.0, Ordering::SeqCst);
+        let bound = oldest(wanted, self.cores.iter().map(|core| &core.held));
+        for open in self.cores.iter().flat_map(|core| [&core.plain, &core.tracked]) {
+            points.extend(open.all.lock().unwrap_or_else(PoisonError::into_inner).iter());
+        }
+        bound
+    }
+
     /// Returns the oldest snapshot with which a transaction that may write can arrive from a reader core. No watermark
     /// below `durable` may still be published.
     pub(crate) fn window_horizon(&self, durable: Timestamp) -> Timestamp {

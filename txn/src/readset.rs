@@ -9,6 +9,7 @@ use cairn_engine_api::{Direction, KeyRange};
 use rustc_hash::FxHashMap;
 
 use crate::column_read_set::ColumnReadSet;
+use crate::retained::Hold;
 
 /// One recorded read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -64,6 +65,8 @@ pub(crate) struct ReadSet {
     filter_bytes: usize,
     /// All reads have been validated up to this timestamp. A new read resets it to zero.
     valid_at: Timestamp,
+    /// Keeps the rows readable that a validation in several steps compares.
+    pub(crate) hold: Option<Hold>,
     /// Incremented by each collapse, which invalidates earlier marks.
     epoch: u32,
     /// The end of the reads that a collapse produced. They are never truncated.
@@ -116,6 +119,7 @@ impl ReadSet {
             excused: Vec::new(),
             filter_bytes: 0,
             valid_at: Timestamp::ZERO,
+            hold: None,
             epoch: 0,
             collapsed: ReadMark::default(),
             bytes_max,
@@ -299,7 +303,7 @@ impl ReadSet {
         self.collapsed = ReadMark::default();
         self.epoch = 0;
         self.collapse_at = self.bytes_max;
-        self.valid_at = Timestamp::ZERO;
+        (self.valid_at, self.hold) = (Timestamp::ZERO, None);
     }
 
     #[inline]

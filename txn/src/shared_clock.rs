@@ -9,29 +9,39 @@
 //! All shards then agree on a *meeting time*. Until the wall clock reaches that, timestamps follow a clock that is half
 //! way between the two, and so runs at half speed.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cairn_base::Timestamp;
 
+use crate::snapshots::PinCounts;
+
 /// A logical clock with snapshot pins. Any thread may use it.
 #[derive(Debug)]
 pub struct SharedClock {
     now: AtomicU64,
-    /// The first key of `pins`, or the maximum.
+    /// The oldest point of `pins`, or the maximum.
     oldest_pin: AtomicU64,
-    pins: Mutex<BTreeMap<Timestamp, usize>>,
+    pins: Mutex<Pins>,
     /// The meeting time, in microseconds since 1970.
     meeting_time: AtomicU64,
 }
 
-/// Keeps the snapshots at and above [`Self::at`] readable until it is dropped.
+#[derive(Debug, Default)]
+struct Pins {
+    /// The oldest timestamp of each pin.
+    points: PinCounts,
+    /// The timestamps from which pins protect all snapshots.
+    ranges: PinCounts,
+}
+
+/// Keeps the snapshot at [`Self::at`] readable until it is dropped, and usually the later ones.
 #[derive(Debug)]
 pub struct SnapshotPin {
     clock: Arc<SharedClock>,
     at: Timestamp,
+    from: Option<Timestamp>,
 }
 
 impl Default for SharedClock {
@@ -78,18 +88,39 @@ impl SharedClock {
         self.pin_from(Timestamp::MAX)
     }
 
-    /// Pins `wanted`, or the nearest time that lies between the oldest pin and now.
+    /// Pins `wanted` and all later times. If some of them are no longer pinned, the pin omits those.
     pub fn pin_from(self: &Arc<Self>, wanted: Timestamp) -> SnapshotPin {
+        self.add_pin(wanted, true)
+    }
+
+    /// Like [`Self::pin_from`], but pins only one snapshot, so that the versions after it can be pruned.
+    #[doc(hidden)]
+    pub fn pin_snapshot(self: &Arc<Self>, wanted: Timestamp) -> SnapshotPin {
+        self.add_pin(wanted, false)
+    }
+
+    fn add_pin(self: &Arc<Self>, wanted: Timestamp, is_range: bool) -> SnapshotPin {
         let mut pins = self.lock_pins();
-        if pins.is_empty() {
+        if pins.points.oldest().is_none() {
             self.oldest_pin.store(self.now().0, SeqCst);
         }
         let now = self.now();
-        let oldest = pins.first_key_value().map_or(now, |(at, _)| *at);
-        let at = wanted.clamp(oldest, now);
-        *pins.entry(at).or_default() += 1;
-        self.oldest_pin.store(oldest.0, SeqCst);
-        SnapshotPin { clock: self.clone(), at }
+        let from = wanted.clamp(pins.ranges.oldest().unwrap_or(now), now);
+        let at = if pins.points.contains(wanted) { wanted } else { from };
+        pins.points.add(at);
+        if is_range {
+            pins.ranges.add(from);
+        }
+        self.oldest_pin.store(pins.points.oldest().unwrap_or(at).0, SeqCst);
+        SnapshotPin { clock: self.clone(), at, from: is_range.then_some(from) }
+    }
+
+    /// Adds the pinned snapshots to `points`, and returns the timestamp from which all are pinned. A later pin is one of
+    /// those, or at or above the clock.
+    pub(crate) fn list_pins(&self, points: &mut Vec<Timestamp>) -> Timestamp {
+        let pins = self.lock_pins();
+        points.extend(pins.points.iter());
+        pins.ranges.oldest().unwrap_or(Timestamp::MAX)
     }
 
     /// Returns the oldest pin, or [`Timestamp::MAX`] if there is none. It may be too low while a pin is being added.
@@ -100,15 +131,16 @@ impl SharedClock {
 
     /// Returns whether a pin protects a snapshot at `at`.
     pub fn is_pinned(&self, at: Timestamp) -> bool {
-        self.lock_pins().first_key_value().is_some_and(|(oldest, _)| *oldest <= at)
+        let pins = self.lock_pins();
+        pins.points.contains(at) || pins.ranges.oldest().is_some_and(|from| from <= at)
     }
 
     /// Returns the number of pins below `at`.
     pub fn pins_below(&self, at: Timestamp) -> usize {
-        self.lock_pins().range(..at).map(|(_, count)| count).sum()
+        self.lock_pins().points.count_below(at)
     }
 
-    fn lock_pins(&self) -> MutexGuard<'_, BTreeMap<Timestamp, usize>> {
+    fn lock_pins(&self) -> MutexGuard<'_, Pins> {
         self.pins.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -123,13 +155,11 @@ impl SnapshotPin {
 impl Drop for SnapshotPin {
     fn drop(&mut self) {
         let mut pins = self.clock.lock_pins();
-        match pins.get_mut(&self.at) {
-            Some(count) if *count > 1 => *count -= 1,
-            _ => {
-                pins.remove(&self.at);
-            }
+        pins.points.remove(self.at);
+        if let Some(from) = self.from {
+            pins.ranges.remove(from);
         }
-        self.clock.oldest_pin.store(pins.first_key_value().map_or(u64::MAX, |(at, _)| at.0), SeqCst);
+        self.clock.oldest_pin.store(pins.points.oldest().unwrap_or(Timestamp::MAX).0, SeqCst);
     }
 }
 

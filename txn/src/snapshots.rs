@@ -1,7 +1,7 @@
 //! The set of open snapshots. A *tracked* snapshot belongs to a transaction that may write, so the window of recent
 //! commits must reach back to it. A *plain* snapshot only holds back the garbage collection watermark.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use cairn_base::{LogIndex, Timestamp};
 
@@ -66,8 +66,50 @@ impl ActiveSet {
         self.open.front().map(|(at, _)| *at)
     }
 
+    /// Iterates over the distinct timestamps.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Timestamp> {
+        self.open.iter().filter(|(_, count)| *count > 0).map(|(at, _)| *at)
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.len
+    }
+}
+
+/// A multiset of timestamps that are added in any order.
+#[derive(Debug, Default)]
+pub(crate) struct PinCounts(BTreeMap<Timestamp, usize>);
+
+impl PinCounts {
+    pub(crate) fn add(&mut self, at: Timestamp) {
+        *self.0.entry(at).or_default() += 1;
+    }
+
+    pub(crate) fn remove(&mut self, at: Timestamp) {
+        if let Some(count) = self.0.get_mut(&at) {
+            *count -= 1;
+            if *count == 0 {
+                self.0.remove(&at);
+            }
+        }
+    }
+
+    pub(crate) fn contains(&self, at: Timestamp) -> bool {
+        self.0.contains_key(&at)
+    }
+
+    pub(crate) fn count_below(&self, at: Timestamp) -> usize {
+        self.0.range(..at).map(|(_, count)| count).sum()
+    }
+
+    #[inline]
+    pub(crate) fn oldest(&self) -> Option<Timestamp> {
+        self.0.first_key_value().map(|(at, _)| *at)
+    }
+
+    /// Iterates over the distinct timestamps.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Timestamp> {
+        self.0.keys().copied()
     }
 }
 

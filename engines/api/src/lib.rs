@@ -24,7 +24,7 @@
 //! 5. *The log provides durability.* After a crash the engine has everything up to [`Engine::persisted`], and more only
 //!    if it knows the index. The log is replayed from there.
 //! 6. *Version retention.* For every key, the newest version at or below the watermark and all newer ones remain
-//!    readable. [`Engine::collect`] and `apply` receive the watermark.
+//!    readable. [`Engine::collect`] and `apply` receive the watermark. [`Engine::retain_snapshots`] allows removing more.
 //! 7. *Sizes.* Keys have at most [`KEY_BYTES_MAX`](cairn_base::limits::KEY_BYTES_MAX) bytes and rows at most
 //!    [`ROW_BYTES_MAX`](cairn_base::limits::ROW_BYTES_MAX). Higher layers reject longer ones before logging them.
 //!
@@ -36,11 +36,13 @@ pub use cairn_base::{EngineCode, LogIndex, SpaceId, Timestamp};
 
 mod error;
 mod op;
+mod open_snapshots;
 mod range;
 mod settings;
 
 pub use error::EngineError;
 pub use op::{Op, SpaceOptions, Stamp};
+pub use open_snapshots::OpenSnapshots;
 pub use range::{Direction, KeyRange};
 pub use settings::EngineSettings;
 
@@ -136,6 +138,10 @@ pub trait Engine: Send + Sync + fmt::Debug {
     /// Asks later checkpoints to preserve what snapshots from `horizon` on can see. [`Timestamp::MAX`] means no history.
     /// No watermark so far has exceeded `horizon`.
     fn retain_history(&self, _horizon: Timestamp) {}
+
+    /// Allows removing the versions above the watermark that none of `snapshots` can see, so that one old snapshot does
+    /// not retain all later versions. Called about ten times a second, concurrently with `apply`. Must not block.
+    fn retain_snapshots(&self, _snapshots: &OpenSnapshots) {}
 
     /// Visits the key and the timestamp of every put and delete above `after` and up to `upto`, until `visit` returns
     /// `false`. The watermark stays at or below `after`. Returns whether it has visited all, which by default it cannot.

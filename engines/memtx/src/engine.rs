@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use cairn_base::seam::Disk;
 use cairn_engine_api::{
     Admission, Admit, Capabilities, Cursor, Direction, Engine, EngineCode, EngineError, EngineStats, KeyRange, Op,
-    Persisted, SpaceId, SpaceOptions, Stamp, Timestamp,
+    OpenSnapshots, Persisted, SpaceId, SpaceOptions, Stamp, Timestamp,
 };
 
 use crate::blocks::BLOCK_KEYS;
@@ -130,6 +130,10 @@ impl Engine for Memtx {
 
     fn retain_history(&self, horizon: Timestamp) {
         self.retention.set_horizon(horizon);
+    }
+
+    fn retain_snapshots(&self, snapshots: &OpenSnapshots) {
+        self.retention.offer(snapshots.clone());
     }
 
     fn visit_changes(

@@ -19,7 +19,8 @@
 //!   writer waits for it at most for one bounded step of `collect` or for the listing of spaces.
 //! * Memory is reclaimed by epochs (crossbeam-epoch; Fraser 2004), and only the writer frees it. Every pin covers a
 //!   bounded amount of work, and an open cursor is not pinned between calls.
-//! * Each batch removes as much garbage as it can create. `collect` removes the rest in bounded steps.
+//! * Each batch removes as much garbage as it can create. `collect` removes the rest in bounded steps. An old
+//!   snapshot retains only the versions that it sees.
 //! * `stats` are exact, except that they omit the allocator's overhead. The engine's total includes memory that waits
 //!   for readers; a space's figure does not.
 //! * After startup, rows stay in the mapped and locked checkpoint file until they change, so loading allocates no
@@ -27,11 +28,10 @@
 //! * At the memory limit, `Admission` rejects new writes. Committed batches are always applied.
 //! * A read above the last applied batch sees the part of it that has been applied, key by key.
 //!
-//! **Limits.** Only the tail of a version chain is trimmed, so an old snapshot retains all newer versions. There is no
-//! defragmentation and no compression of rows.
+//! **Limits.** There is no defragmentation and no compression of rows.
 //!
-//! Reading order: `art` (the tree), `blocks`, `space` and `directory`, `cursor`, `writer` with `sweep` and `merge`,
-//! `checkpoint` and `checkpoint_file`, `engine`. `sync` and `model` support the concurrency checkers.
+//! Reading order: `art` (the tree), `blocks`, `space` and `directory`, `cursor`, `writer` with `sweep`, `prune` and
+//! `merge`, `checkpoint` and `checkpoint_file`, `engine`. `sync` and `model` support the concurrency checkers.
 
 mod art;
 mod blocks;
@@ -50,6 +50,7 @@ mod merge;
 mod merged_walk;
 #[cfg(all(test, cairn_loom))]
 mod model;
+mod prune;
 mod recent_batches;
 mod retention;
 mod space;

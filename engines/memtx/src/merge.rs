@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::ops::Bound;
 
-use cairn_engine_api::{Direction, SpaceId, Timestamp};
+use cairn_engine_api::{Direction, OpenSnapshots, SpaceId, Timestamp};
 
 use crate::art::{RetireList, VersionRef, WriteHandle};
 use crate::blocks::{Block, Change, fits_block};
@@ -39,7 +39,7 @@ pub(crate) fn merge_block<'g>(
     block: &Block<'g>,
     from: &[u8],
     changes_min: usize,
-    watermark: Timestamp,
+    (watermark, snapshots): (Timestamp, Option<&OpenSnapshots>),
     handle: &mut WriteHandle<'g>,
 ) -> Step<'g> {
     let mut step = Step { next: block.upper, work: SEEK_WORK, deferred: 0 };
@@ -53,7 +53,8 @@ pub(crate) fn merge_block<'g>(
         step.work += LEAF_WORK;
         if fits_block(leaf.key(), leaf.row().unwrap_or_default()) {
             step.deferred += usize::from(leaf.at() > watermark);
-            changes.extend(change_for(leaf, block, watermark));
+            let is_unseen = snapshots.is_some_and(|snapshots| is_unseen(leaf, block, snapshots));
+            changes.extend(if is_unseen { Some((leaf.key(), None)) } else { change_for(leaf, block, watermark) });
         }
     }
     let freezable_at = block.freezable_at();
@@ -73,6 +74,15 @@ pub(crate) fn merge_block<'g>(
 fn change_for<'g>(newest: VersionRef<'g>, block: &Block<'_>, watermark: Timestamp) -> Option<Change<'g>> {
     let is_first = || !newest.is_tombstone() && newest.older().is_none() && block.search(newest.key()).is_err();
     (newest.at() <= watermark || is_first()).then(|| (newest.key(), newest.row().map(|row| (newest.at(), row))))
+}
+
+/// Returns whether a key is deleted, and no snapshot lies between its oldest version and its deletion.
+pub(crate) fn is_unseen(newest: VersionRef<'_>, block: &Block<'_>, snapshots: &OpenSnapshots) -> bool {
+    let oldest = || match block.search(newest.key()) {
+        Ok(position) => block.key(position).at,
+        Err(_) => std::iter::successors(Some(newest), |version| version.older()).last().unwrap_or(newest).at(),
+    };
+    newest.is_tombstone() && newest.at() <= snapshots.bound() && !snapshots.can_see(oldest(), newest.at())
 }
 
 /// Returns the number of keys that justify a pass. A space with default blocks needs at least 1,024.
@@ -126,6 +136,7 @@ impl MergeQueue {
         &mut self,
         budget: usize,
         (watermark, newest): (Timestamp, Timestamp),
+        snapshots: Option<&OpenSnapshots>,
         directory: &Directory,
         retire_list: &mut RetireList,
         guard: &Guard,
@@ -138,7 +149,8 @@ impl MergeQueue {
         {
             let Some(space) = directory.find(pass.space, guard) else { continue };
             let block = space.blocks.covering(&pass.from, guard);
-            let step = merge_block(space, &block, &pass.from, 1, watermark, &mut space.handle(retire_list, guard));
+            let mut handle = space.handle(retire_list, guard);
+            let step = merge_block(space, &block, &pass.from, 1, (watermark, snapshots), &mut handle);
             self.debt += step.work;
             pass.deferred += step.deferred;
             if let Some(next) = step.next {

@@ -1,20 +1,41 @@
-//! The engine's share of history retention, which the core reads and sets without waiting for the writer.
+//! The history horizon and the open snapshots, which the core reads and sets without waiting for the writer.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
 
-use cairn_engine_api::Timestamp;
+use cairn_engine_api::{OpenSnapshots, Timestamp};
 
 /// The history horizon, and the running total of the bytes that have become history.
 #[derive(Debug)]
 pub(crate) struct Retention {
     horizon: AtomicU64,
     bytes: AtomicU64,
+    /// The newest list of snapshots that the writer has not taken.
+    offered: Mutex<Option<OpenSnapshots>>,
+    /// Spares the writer that lock.
+    has_offer: AtomicBool,
 }
 
 impl Retention {
     /// Starts without history.
     pub(crate) fn new() -> Self {
-        Self { horizon: AtomicU64::new(Timestamp::MAX.0), bytes: AtomicU64::new(0) }
+        let (bytes, offered, has_offer) = Default::default();
+        Self { horizon: AtomicU64::new(Timestamp::MAX.0), bytes, offered, has_offer }
+    }
+
+    /// Passes a list of snapshots to the writer.
+    pub(crate) fn offer(&self, snapshots: OpenSnapshots) {
+        *self.offered.lock().unwrap_or_else(PoisonError::into_inner) = Some(snapshots);
+        self.has_offer.store(true, Ordering::Release);
+    }
+
+    /// Returns the list that was offered since the last call.
+    #[inline]
+    pub(crate) fn take_offer(&self) -> Option<OpenSnapshots> {
+        if !(self.has_offer.load(Ordering::Relaxed) && self.has_offer.swap(false, Ordering::Acquire)) {
+            return None;
+        }
+        self.offered.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
     /// Returns the horizon, or `None` if history is off.

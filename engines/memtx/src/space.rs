@@ -2,13 +2,13 @@
 
 use std::fmt;
 
-use cairn_engine_api::{SpaceId, SpaceOptions, Timestamp};
+use cairn_engine_api::{OpenSnapshots, SpaceId, SpaceOptions, Timestamp};
 
 use crate::art::{Garbage, RetireList, Tree, TreeReclaimer, WriteHandle};
 use crate::blocks::{Blocks, KeyAndRow};
 use crate::dead_ranges::DeadRanges;
 use crate::ledger::{Count, Ledger, SpaceCounts};
-use crate::merge::merge_block;
+use crate::merge::{is_unseen, merge_block};
 use crate::sync::{Arc, Guard, unprotected};
 
 /// The sweep rewrites a block once it has one change for this many keys. Fewer tombstones wait for a merge pass.
@@ -158,11 +158,48 @@ impl Space {
                 // The tombstone hides a key of the block, so only a merge can remove it.
                 self.tree.trim(key, watermark, handle);
                 let changes_min = block.len.div_ceil(KEYS_PER_SWEPT_CHANGE);
-                *work += merge_block(self, &block, block.lower, changes_min, watermark, handle).work;
+                *work += merge_block(self, &block, block.lower, changes_min, (watermark, None), handle).work;
                 return None;
             }
         }
         self.tree.sweep(key, watermark, handle)
+    }
+
+    /// Removes the versions of one key that no snapshot can see, and the key itself if none sees a row. Returns what
+    /// [`Self::sweep`] does, and adds the versions and keys that it has examined to `work`.
+    pub(crate) fn prune(
+        &self,
+        key: &[u8],
+        watermark: Timestamp,
+        snapshots: &OpenSnapshots,
+        work: &mut usize,
+        handle: &mut WriteHandle<'_>,
+    ) -> Option<Timestamp> {
+        let guard = handle.guard;
+        // The queue may have this key because it ends a dead range, which only the sweep removes.
+        let dead_range = self.dead_ranges.map.tree.find(key, guard).map(|entry| entry.at());
+        let Some(newest) = self.tree.find(key, guard) else { return dead_range };
+        let block = (newest.is_tombstone() && !self.blocks.is_empty(guard)).then(|| self.blocks.covering(key, guard));
+        match block.filter(|block| block.search(key).is_ok()) {
+            Some(block) if is_unseen(newest, &block, snapshots) => {
+                *work += Tree::prune(newest, snapshots, handle);
+                let changes_min = block.len.div_ceil(KEYS_PER_SWEPT_CHANGE);
+                *work += merge_block(self, &block, block.lower, changes_min, (watermark, Some(snapshots)), handle).work;
+                return dead_range;
+            }
+            // `put` would queue the key again if it found only a tombstone.
+            Some(_) => *work += newest.older().map_or(0, |older| Tree::prune(older, snapshots, handle)),
+            None => {
+                *work += Tree::prune(newest, snapshots, handle);
+                if newest.older().is_none() {
+                    if newest.is_tombstone() {
+                        self.tree.remove(key, handle);
+                    }
+                    return dead_range;
+                }
+            }
+        }
+        Some(newest.at())
     }
 
     /// Converts the space into a value that frees its trees in bounded steps.

@@ -39,6 +39,7 @@ pub(crate) struct DirtyQueue {
     blocks: VecDeque<Vec<u8>>,
     /// The number of bytes already consumed from the first block.
     taken: usize,
+    len: usize,
     /// The watermark at which the last key becomes collectible.
     last_ready_at: Timestamp,
     ledger: Arc<Ledger>,
@@ -47,7 +48,12 @@ pub(crate) struct DirtyQueue {
 impl DirtyQueue {
     /// Creates an empty queue that reports the bytes of its keys to `ledger`.
     pub(crate) fn new(ledger: Arc<Ledger>) -> Self {
-        Self { blocks: VecDeque::new(), taken: 0, last_ready_at: Timestamp::ZERO, ledger }
+        Self { blocks: VecDeque::new(), taken: 0, len: 0, last_ready_at: Timestamp::ZERO, ledger }
+    }
+
+    /// Returns the number of keys.
+    pub(crate) fn len(&self) -> usize {
+        self.len
     }
 
     /// Queues a key that becomes collectible when the watermark reaches `ready_at`.
@@ -64,6 +70,7 @@ impl DirtyQueue {
         };
         block.extend_from_slice(&header);
         block.extend_from_slice(key);
+        self.len += 1;
         self.ledger.take(bytes);
     }
 
@@ -89,6 +96,7 @@ impl DirtyQueue {
         let Some(first) = self.first_ready(Timestamp::MAX) else { return };
         let bytes = HEADER_BYTES + first.key.len();
         self.taken += bytes;
+        self.len -= 1;
         if self.taken == self.blocks[0].len() {
             self.drop_first_block();
         }

@@ -3,7 +3,7 @@
 use std::ops::Bound;
 
 use cairn_base::fault;
-use cairn_engine_api::{Direction, EngineError, KeyRange, Op, Persisted, SpaceId, Stamp, Timestamp};
+use cairn_engine_api::{Direction, EngineError, KeyRange, Op, OpenSnapshots, Persisted, SpaceId, Stamp, Timestamp};
 
 use crate::art::{Garbage, History, LENGTH_MAX, RetireList, WriteHandle};
 use crate::blocks::{KeyAndRow, are_many_rows, fits_block};
@@ -14,6 +14,7 @@ use crate::directory::Directory;
 use crate::dropped_spaces::DroppedSpaces;
 use crate::ledger::Ledger;
 use crate::merge::{MergeQueue, WORK_PER_WRITE};
+use crate::prune::Pruner;
 use crate::recent_batches::RecentBatches;
 use crate::retention::Retention;
 use crate::space::Space;
@@ -49,6 +50,9 @@ pub(crate) struct Writer {
     /// The snapshot timestamp of a running checkpoint, whose versions must be retained.
     checkpoint_at: Option<Timestamp>,
     dirty: DirtyQueue,
+    pruner: Pruner,
+    /// The open snapshots, while an old one makes the current batch or collection prune.
+    snapshots: Option<OpenSnapshots>,
     merges: MergeQueue,
     /// The number of index entries written that have not contributed to merging yet.
     index_writes: usize,
@@ -89,6 +93,8 @@ impl Writer {
             applied: Persisted::default(),
             checkpoint_at: None,
             dirty: DirtyQueue::new(Arc::clone(&ledger)),
+            pruner: Pruner::default(),
+            snapshots: None,
             merges: MergeQueue::default(),
             index_writes: 0,
             block_keys,
@@ -221,6 +227,7 @@ impl Writer {
         let mut guard = pin();
         check(ops, directory, &guard)?;
         let watermark = self.watermark(stamp.watermark);
+        self.update_snapshots(watermark);
         let batch_ops = ops.len() as u64;
         for ops in ops.chunks(OPS_PER_PIN) {
             if self.retention.horizon().is_some() {
@@ -232,10 +239,13 @@ impl Writer {
                 self.perform_many(ops, batch_ops, stamp.at, watermark, directory, &guard);
             }
             self.sweep(SWEEP_KEYS_PER_OP * ops.len(), usize::MAX, watermark, directory, &guard);
+            if self.snapshots.is_some() {
+                self.prune(Pruner::budget(ops), watermark, directory, &guard);
+            }
             let index_writes = std::mem::take(&mut self.index_writes);
             if index_writes > 0 {
-                let budget = index_writes * WORK_PER_WRITE;
-                self.merges.run(budget, (watermark, stamp.at), directory, &mut self.retire_list, &guard);
+                let (budget, snapshots) = (index_writes * WORK_PER_WRITE, self.snapshots.as_ref());
+                self.merges.run(budget, (watermark, stamp.at), snapshots, directory, &mut self.retire_list, &guard);
             }
             self.retire_list.empty_when_full(&guard);
             guard.repin();
@@ -257,7 +267,17 @@ impl Writer {
         let watermark = self.watermark(watermark);
         let guard = pin();
         self.sweep(SWEEP_KEYS_MAX, MERGE_WORK_MAX, watermark, directory, &guard);
-        self.merges.run(MERGE_WORK_MAX, (watermark, self.applied.at), directory, &mut self.retire_list, &guard);
+        self.update_snapshots(watermark);
+        self.prune(SWEEP_KEYS_MAX, watermark, directory, &guard);
+        let snapshots = self.snapshots.as_ref();
+        self.merges.run(
+            MERGE_WORK_MAX,
+            (watermark, self.applied.at),
+            snapshots,
+            directory,
+            &mut self.retire_list,
+            &guard,
+        );
         let evacuated = self.evacuate(directory, &guard);
         self.retire_list.empty(&guard);
         drop(guard);
@@ -281,6 +301,32 @@ impl Writer {
                 None => self.dirty.pass(),
             }
         }
+    }
+
+    /// Decides whether the next batch or collection prunes.
+    #[inline]
+    fn update_snapshots(&mut self, watermark: Timestamp) {
+        if let Some(snapshots) = self.retention.take_offer() {
+            self.pruner.restart(snapshots, &self.dirty);
+        }
+        // A checkpoint and its history read timestamps that the list does not know.
+        self.snapshots = self.pruner.snapshots(watermark, self.checkpoint_at.unwrap_or(Timestamp::MAX));
+    }
+
+    fn prune(&mut self, keys_max: usize, watermark: Timestamp, directory: &Directory, guard: &Guard) {
+        if let Some(snapshots) = &self.snapshots {
+            self.pruner.run(keys_max, (watermark, snapshots), &mut self.dirty, directory, &mut self.retire_list, guard);
+        }
+    }
+
+    /// Returns whether the newest version of `key` will outlive a write by long. Only such versions go to the history
+    /// area, where one survivor retains its whole chunk.
+    #[inline]
+    fn stays_long(&self, space: &Space, key: &[u8], watermark: Timestamp, guard: &Guard) -> bool {
+        let is_seen = |oldest| space.tree.find(key, guard).is_some_and(|newest| newest.at() <= oldest);
+        self.recent_batches.has_old_snapshot(watermark)
+            && (self.retention.horizon().is_some()
+                || self.snapshots.as_ref().and_then(OpenSnapshots::oldest_point).is_none_or(is_seen))
     }
 
     /// Moves the rows out of one window that is half empty. Returns whether there was one.
@@ -384,7 +430,7 @@ impl Writer {
         watermark: Timestamp,
         guard: &Guard,
     ) {
-        let history = self.recent_batches.has_old_snapshot(watermark).then_some(&mut self.history);
+        let history = self.stays_long(space, key, watermark, guard).then_some(&mut self.history);
         let mut handle = WriteHandle { guard, counts: &space.counts, retire_list: &mut self.retire_list, history };
         let garbage = match row {
             Some(row) => space.put(key, row, at, watermark, &mut handle),

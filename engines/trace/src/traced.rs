@@ -219,6 +219,10 @@ impl Engine for TracedEngine {
         self.inner.retain_history(horizon);
     }
 
+    fn retain_snapshots(&self, snapshots: &cairn_engine_api::OpenSnapshots) {
+        self.inner.retain_snapshots(snapshots);
+    }
+
     fn visit_changes(
         &self,
         space: SpaceId,

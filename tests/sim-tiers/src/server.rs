@@ -246,6 +246,7 @@ async fn maintain_shard(core: Rc<Core>, engine: Arc<dyn Engine>, time: Time, kic
             return;
         }
         core.with_shard(Shard::tick);
+        core.with_shard(Shard::publish_snapshots);
         let watermark = core.with_shard(|shard| shard.watermark());
         while engine.collect(watermark).expect("memory does not fail") {}
     }

@@ -320,6 +320,7 @@ impl Scheduler {
     }
 
     fn collect(&mut self) {
+        self.world.node.borrow_mut().iter_mut().for_each(|node| node.shard.publish_snapshots());
         let node = self.world.node.borrow();
         let node = node.as_ref().expect("a node runs between steps");
         let watermark = node.shard.watermark();

@@ -107,6 +107,7 @@ mod mutated_messages;
 mod mutated_sql;
 mod nested_locking;
 mod notices;
+mod old_snapshots;
 mod one_build;
 mod online_ddl;
 mod online_migration;

@@ -277,7 +277,7 @@ impl Shard {
         match state.registered {
             Registered::No => {}
             Registered::Plain => self.plain.remove(state.snapshot.at),
-            Registered::Past => self.unpin(state.snapshot.at),
+            Registered::Past => self.pins.ranges.remove(state.snapshot.at),
             Registered::Tracked => self.forget_tracked(state.snapshot.at),
         }
         state.registered = Registered::No;

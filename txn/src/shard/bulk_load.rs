@@ -143,7 +143,8 @@ impl Shard {
         let state = txn.state_mut();
         let mut spaces = state.writes.bulk_load().map(|before| before.spaces.clone()).unwrap_or_default();
         spaces.extend(batch.spaces.into_iter().filter(|space| !state.writes.is_bulk_loaded(*space)));
-        state.writes.set_bulk_load(Some(Arc::new(BulkLoad { spaces, upto: at, index, note: batch.note })));
+        let load = BulkLoad { spaces, upto: at, index, note: batch.note, _hold: self.store.engines.retained.hold(at) };
+        state.writes.set_bulk_load(Some(Arc::new(load)));
         // The engines now account for these bytes themselves.
         state.admitted.clear();
         self.apply_wanted.set(self.apply_wanted.get().max(index));

@@ -307,7 +307,7 @@ impl History {
         }
         let mut txn = shard.begin(Isolation::RepeatableRead, Access::ReadOnly)?;
         shard.floor.raise(at);
-        shard.pins.add(at);
+        shard.pins.ranges.add(at);
         let index = if at > shard.acknowledged.at { shard.last.index } else { shard.acknowledged.index };
         let state = txn.state_mut();
         (state.snapshot, state.registered) = (Snapshot { at, index }, Registered::Past);

@@ -7,6 +7,7 @@
 use std::collections::VecDeque;
 
 use cairn_base::{SpaceId, Timestamp, fault};
+use cairn_engine_api::OpenSnapshots;
 use smallvec::SmallVec;
 
 use super::{Parts, Shard, stored_parts};
@@ -42,6 +43,11 @@ impl LateCommits {
     /// Discards the commits that every snapshot from `oldest` on finds in the log.
     pub(super) fn prune(&mut self, oldest: Timestamp) {
         while self.0.pop_front_if(|first| first.writes.record.at <= oldest).is_some() {}
+    }
+
+    /// Discards the commits that were not undecided at any of the snapshots.
+    pub(super) fn retain_for(&mut self, snapshots: &OpenSnapshots) {
+        self.0.retain(|late| snapshots.can_see(late.prepared, late.writes.record.at));
     }
 
     #[inline]

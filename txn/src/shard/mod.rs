@@ -43,6 +43,7 @@ mod parts;
 mod pin;
 pub mod policy;
 mod prepare;
+mod prune;
 mod read;
 mod read_view;
 mod readers;

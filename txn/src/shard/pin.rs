@@ -1,42 +1,39 @@
 //! Pinned snapshots, which SQL cursors read after their statement has ended.
 
-use std::collections::BTreeMap;
-
 use cairn_base::Timestamp;
 
 use super::Shard;
 use super::read_view::ReadView;
 use crate::mode::Isolation;
+use crate::snapshots::PinCounts;
 use crate::txn::{State, Txn};
 
-/// The pin count of each timestamp.
+/// The pinned timestamps.
 #[derive(Debug, Default)]
-pub(super) struct Pins(BTreeMap<Timestamp, usize>);
+pub(super) struct Pins {
+    /// Each protects one snapshot.
+    points: PinCounts,
+    /// Each protects all snapshots from its timestamp on.
+    pub(super) ranges: PinCounts,
+}
 
 impl Pins {
-    pub(super) fn add(&mut self, at: Timestamp) {
-        *self.0.entry(at).or_default() += 1;
-    }
-
-    fn remove(&mut self, at: Timestamp) {
-        if let Some(count) = self.0.get_mut(&at) {
-            *count -= 1;
-            if *count == 0 {
-                self.0.remove(&at);
-            }
-        }
-    }
-
     /// Releases the snapshot that [`Shard::suspend_statement`] retained.
     #[inline]
     pub(super) fn release_retained_snapshot(&mut self, state: &mut State) {
         if let Some(at) = state.retained_snapshot.take() {
-            self.remove(at);
+            self.ranges.remove(at);
         }
     }
 
     pub(super) fn oldest(&self) -> Option<Timestamp> {
-        self.0.first_key_value().map(|(at, _)| *at)
+        self.points.oldest().into_iter().chain(self.ranges.oldest()).min()
+    }
+
+    /// Adds the pinned snapshots to `points`, and returns the timestamp from which all are pinned.
+    pub(super) fn list(&self, points: &mut Vec<Timestamp>) -> Timestamp {
+        points.extend(self.points.iter());
+        self.ranges.oldest().unwrap_or(Timestamp::MAX)
     }
 }
 
@@ -48,7 +45,7 @@ impl Shard {
         let state = txn.state_mut();
         state.pinned = true;
         let at = state.snapshot.at;
-        self.pins.add(at);
+        self.pins.points.add(at);
         at
     }
 
@@ -61,12 +58,12 @@ impl Shard {
         if txn.isolation() == Isolation::ReadCommitted {
             view.snapshot = Some(at);
         }
-        self.pins.add(at);
+        self.pins.points.add(at);
         at
     }
 
     /// Releases a pin.
     pub fn unpin(&mut self, at: Timestamp) {
-        self.pins.remove(at);
+        self.pins.points.remove(at);
     }
 }

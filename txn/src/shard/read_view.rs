@@ -113,7 +113,7 @@ impl Shard {
             // The oldest retained snapshot protects all later ones.
             if state.retained_snapshot.is_none() {
                 state.retained_snapshot = Some(at);
-                self.pins.add(at);
+                self.pins.ranges.add(at);
             }
         }
         SuspendedStatement { statement: state.statement, has_read: state.has_read.get() }

@@ -14,7 +14,7 @@ use super::commit::surviving;
 use super::large::Encoded;
 use crate::cursor::{Merge, Pulled, TxnCursor};
 use crate::engines::{Engines, Registered};
-use crate::error::TxnError;
+use crate::error::{Conflict, TxnError};
 use crate::fetch::ReadTask;
 use crate::ports::Applier;
 use crate::readset::Read;
@@ -106,6 +106,23 @@ impl CommittedStore {
                 Err(TxnError::NotResident(Box::new(task)))
             }
             other => Ok(other?),
+        }
+    }
+
+    /// Like [`Self::get_at`], at a timestamp above the snapshot that nothing may have kept readable.
+    pub(super) fn get_unregistered(
+        &self,
+        state: &State,
+        space: SpaceId,
+        key: &[u8],
+        at: Timestamp,
+        out: &mut Vec<u8>,
+    ) -> Result<bool, TxnError> {
+        let found = self.get_at(state, space, key, at, out)?;
+        // Checked after the read, because another thread may prune meanwhile.
+        match at == state.snapshot.at || self.engines.retained.includes(at) {
+            true => Ok(found),
+            false => Err(TxnError::Serialization(Conflict::SnapshotTooOld)),
         }
     }
 

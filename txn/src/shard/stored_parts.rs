@@ -34,7 +34,7 @@ impl Parts {
         at: Timestamp,
     ) -> Result<Option<Vec<u8>>, TxnError> {
         let mut row = Vec::new();
-        Ok(shard.store.get_at(txn.state(), space, key, at, &mut row)?.then_some(row))
+        Ok(shard.store.get_unregistered(txn.state(), space, key, at, &mut row)?.then_some(row))
     }
 
     /// Returns the timestamp of the first commit after the snapshot that changed a row. The row must never get its old

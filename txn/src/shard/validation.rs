@@ -122,8 +122,9 @@ impl Validation<'_> {
 
     #[inline]
     fn begin_pass(&self, state: &State, reads: &ReadSet) -> Pass {
-        let valid_at = if reads.valid_at() <= self.newest { reads.valid_at() } else { Timestamp::ZERO };
-        let since = state.snapshot.at.max(valid_at);
+        let (at, valid_at) = (state.snapshot.at, reads.valid_at());
+        let is_usable = at < valid_at && valid_at <= self.newest && self.store.engines.retained.includes(valid_at);
+        let since = if is_usable { valid_at } else { at };
         Pass { since, budget: SLICE_UNITS, units_per_read: UNITS_PER_READ, ..Pass::default() }
     }
 
@@ -244,7 +245,7 @@ impl Validation<'_> {
     /// Reads the committed row at `at`.
     fn row_at(&self, state: &State, space: SpaceId, key: &[u8], at: Timestamp) -> Result<Option<Vec<u8>>, TxnError> {
         let mut row = Vec::new();
-        Ok(self.store.get_at(state, space, key, at, &mut row)?.then_some(row))
+        Ok(self.store.get_unregistered(state, space, key, at, &mut row)?.then_some(row))
     }
 }
 
@@ -283,7 +284,7 @@ impl SlicedValidation {
         let (mut pass, upto) =
             self.pass.take().unwrap_or_else(|| (validation.begin_pass(state, &reads), shard.last.at));
         (pass.budget, pass.units_per_read) = (SLICE_UNITS, 0);
-        match validation.upto(upto).continue_pass(state, &reads, &mut pass) {
+        let next = match validation.upto(upto).continue_pass(state, &reads, &mut pass) {
             Ok(()) => {
                 reads.set_valid(upto, pass.excused);
                 self.passes += 1;
@@ -299,6 +300,11 @@ impl SlicedValidation {
                 next
             }
             Err(_) => ValidationStep::Done,
+        };
+        if !matches!(next, ValidationStep::Done) && reads.hold.is_none() {
+            // The later steps and the commit read at the timestamps of these passes.
+            reads.hold = Some(shard.store.engines.retained.hold(upto));
         }
+        next
     }
 }

@@ -97,6 +97,8 @@ pub(crate) struct BulkLoad {
     pub(crate) index: LogIndex,
     /// The key of the marker row, which lists the spaces.
     pub(crate) note: (SpaceId, Vec<u8>),
+    /// Keeps `upto` readable.
+    pub(crate) _hold: crate::retained::Hold,
 }
 
 /// A position in a transaction's write set.

@@ -1,10 +1,12 @@
 //! Removal: the writer unlinks garbage from the tree and shrinks nodes.
 
-use cairn_engine_api::Timestamp;
+use cairn_base::fault;
+use cairn_engine_api::{OpenSnapshots, Timestamp};
 
 use super::edge::{AtomicEdge, Edge, View};
 use super::insert::{is_dirty, trim};
 use super::node::{Kind, NodeRef};
+use super::version::VersionRef;
 use super::write_handle::WriteHandle;
 use super::{Tree, common_prefix_len};
 
@@ -32,6 +34,29 @@ impl Tree {
         if let Some((_, newest)) = self.locate(key, handle) {
             trim(newest, watermark, usize::MAX, handle);
         }
+    }
+
+    /// Unlinks the versions below `kept` that no snapshot can see. `kept` must be in the tree. Returns the number of
+    /// versions examined.
+    pub(crate) fn prune<'g>(
+        mut kept: VersionRef<'g>,
+        snapshots: &OpenSnapshots,
+        handle: &mut WriteHandle<'g>,
+    ) -> usize {
+        let mut examined = 0;
+        while let Some(version) = kept.older() {
+            examined += 1;
+            let is_forgotten = fault!(PruneForgetsSnapshots) && kept.at() <= snapshots.bound();
+            if snapshots.can_see(version.at(), kept.at()) && !is_forgotten {
+                kept = version;
+                continue;
+            }
+            kept.bypass(version);
+            // SAFETY: `kept` had the only link to it that the tree can reach. A retired version may still link to it,
+            // but a reader can be on that one only if it was pinned before now, which delays freeing this one too.
+            unsafe { handle.retire_version(version) };
+        }
+        examined
     }
 
     /// Removes a key, which must be in the tree, and all its versions.

@@ -8,8 +8,8 @@
 //! ```
 //! A tree slot points to the newest version of its key, and `older` links to earlier ones. Each version repeats the
 //! key, so that reading the newest costs one cache miss instead of two. Older versions exist only while a snapshot
-//! needs them. After publication only `older` changes, either to null or to a copy of the same version in the
-//! [`History`].
+//! needs them. After publication only `older` changes: to null, to an even older version, or to a copy of the same
+//! version in the [`History`].
 //!
 //! The top bits of the two lengths record where a version is stored: in its own allocation, in a chunk of the
 //! [`History`], or in a mapped window of the checkpoint file ([`slab`]).
@@ -274,6 +274,11 @@ impl<'g> VersionRef<'g> {
     /// Writer only, before publication: links this version to its predecessor `older`.
     pub(crate) fn link(self, older: VersionRef<'_>) {
         self.header().older.store(older.raw.as_ptr(), Ordering::Release);
+    }
+
+    /// Writer only: unlinks `next`, the next older version. That one keeps its own link, for the readers that are on it.
+    pub(super) fn bypass(self, next: Self) {
+        self.header().older.store(next.header().older.load(Ordering::Acquire), Ordering::Release);
     }
 
     /// Writer only: unlinks and returns the chain of older versions.

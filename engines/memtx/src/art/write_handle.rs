@@ -107,10 +107,20 @@ impl<'g> WriteHandle<'g> {
         let mut next = Some(newest);
         while let Some(version) = next {
             next = version.older();
-            self.counts.versions.subtract(1);
-            self.counts.version_bytes.subtract(version.bytes() as u64);
-            self.retire_list.push(Edge::leaf(version).into_raw(), version.bytes());
+            // SAFETY: only the chain, which the caller has unlinked, points to this version.
+            unsafe { self.retire_version(version) };
         }
+    }
+
+    /// Retires a version, but not the older ones.
+    ///
+    /// # Safety
+    /// As for [`Self::retire_chain`].
+    #[inline]
+    pub(super) unsafe fn retire_version(&mut self, version: VersionRef<'_>) {
+        self.counts.versions.subtract(1);
+        self.counts.version_bytes.subtract(version.bytes() as u64);
+        self.retire_list.push(Edge::leaf(version).into_raw(), version.bytes());
     }
 }
 

@@ -107,3 +107,45 @@ fn a_tombstone_of_the_history_goes_under_its_reader() {
         stage.end();
     });
 }
+
+/// The reader passes two versions that are unlinked one after the other, so it can follow a link between retired ones.
+#[test]
+fn pruned_versions_still_lead_to_the_visible_one() {
+    explore("prune under a reader", || {
+        let mut stage = Stage::with(&[b"k"]);
+        (2..=4).for_each(|at| stage.put(b"k", at, 0));
+        let space = Arc::clone(&stage.space);
+        loom::explore();
+        let reader = loom::thread::spawn(move || {
+            assert_eq!(get(&space, b"k", 1, &pin()), Some(row(b"k", 1)), "the snapshot's version");
+        });
+        stage.prune(b"k", &[1, 2], 4);
+        stage.prune(b"k", &[1], 4);
+        stage.reclaim();
+        reader.join().expect("the reader has said why");
+        loom::stop_exploring();
+        assert_eq!(stage.space.versions(), 2);
+        stage.end();
+    });
+}
+
+#[test]
+fn a_key_that_lived_between_two_snapshots_goes_under_its_reader() {
+    explore("prune a whole key", || {
+        let mut stage = Stage::with(&[b"j"]);
+        stage.put(b"k", 2, 0);
+        stage.delete(b"k", 3);
+        let space = Arc::clone(&stage.space);
+        loom::explore();
+        let reader = loom::thread::spawn(move || {
+            let guard = pin();
+            assert_eq!([1, 3].map(|at| get(&space, b"k", at, &guard)), [None, None]);
+        });
+        stage.prune(b"k", &[1], 3);
+        stage.reclaim();
+        reader.join().expect("the reader has said why");
+        loom::stop_exploring();
+        assert_eq!(stage.space.versions(), 1);
+        stage.end();
+    });
+}

@@ -1,7 +1,7 @@
 //! The fixture of the loom tests: one space and the writer's state, without the engine's space directory and writer
 //! mutex.
 
-use cairn_engine_api::{Cursor, Direction, KeyRange, SpaceId, SpaceOptions, Timestamp};
+use cairn_engine_api::{Cursor, Direction, KeyRange, OpenSnapshots, SpaceId, SpaceOptions, Timestamp};
 
 use crate::MEMTX_CODE;
 use crate::art::{History, RetireList, WriteHandle};
@@ -72,13 +72,24 @@ impl Stage {
     pub(super) fn merge(&mut self) {
         self.with_handle(|space, handle| {
             let block = space.blocks.covering(&[], handle.guard);
-            merge_block(space, &block, &[], 1, Timestamp(1), handle);
+            merge_block(space, &block, &[], 1, (Timestamp(1), None), handle);
         });
     }
 
     /// Trims the versions of a key.
     pub(super) fn sweep(&mut self, key: &[u8], watermark: u64) {
         self.with_handle(|space, handle| space.tree.sweep(key, Timestamp(watermark), handle));
+    }
+
+    /// Prunes a key for snapshots at `points` and from `bound` on.
+    pub(super) fn prune(&mut self, key: &[u8], points: &[u64], bound: u64) {
+        let snapshots = OpenSnapshots::new(points.iter().copied().map(Timestamp).collect(), Timestamp(bound));
+        self.with_handle(|space, handle| space.prune(key, Timestamp::ZERO, &snapshots, &mut 0, handle));
+    }
+
+    /// Deletes a row without collecting it.
+    pub(super) fn delete(&mut self, key: &[u8], at: u64) {
+        self.with_handle(|space, handle| space.delete(key, Timestamp(at), Timestamp::ZERO, handle));
     }
 
     /// Advances the epoch and frees retired memory that no reader can reference, as `Engine::collect` does.

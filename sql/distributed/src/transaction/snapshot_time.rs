@@ -118,7 +118,7 @@ impl SnapshotTime {
             clock.observe(core.with_shard(|shard| shard.newest()));
         }
         let wall_clock = || Timestamp::from_micros(from_postgres_micros(core.now()));
-        let pin = Arc::new(if fault!(SnapshotAtOwnClock) { clock.pin_from(wall_clock()) } else { clock.pin() });
+        let pin = Arc::new(clock.pin_snapshot(if fault!(SnapshotAtOwnClock) { wall_clock() } else { Timestamp::MAX }));
         Ok(Self { at: pin.at(), shards, followers: BTreeMap::new(), answers, pin })
     }
 
@@ -182,7 +182,7 @@ impl SnapshotTime {
     pub(crate) fn import(core: &Rc<Core>, image: TimeImage) -> Self {
         let at = Timestamp(image.at);
         core.shared_clock().observe(at);
-        let pin = Arc::new(core.shared_clock().pin_from(at));
+        let pin = Arc::new(core.shared_clock().pin_snapshot(at));
         drop(image.pin);
         let shards: BTreeMap<Arc<str>, Timestamp> =
             image.shards.into_iter().map(|(shard, began)| (shard.into(), Timestamp(began))).collect();

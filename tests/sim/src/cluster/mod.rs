@@ -656,6 +656,7 @@ impl Cluster {
     }
 
     fn collect(&mut self, at: usize) {
+        self.with_shard(at, |shard| shard.publish_snapshots());
         let watermark = self.with_shard(at, |shard| shard.watermark());
         if let Err(error) = self.with_node(at, |node| node.collect(watermark)) {
             self.world.violate("errors", error);
