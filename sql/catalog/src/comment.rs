@@ -152,6 +152,13 @@ impl Comments {
     }
 }
 
+impl Subject {
+    /// Returns whether it is a role that no longer exists. DROP ROLE leaves its comment in the database that has it.
+    pub(crate) fn is_dropped_role(self, facts: &crate::functions::Facts) -> bool {
+        self.class == class::ROLE && facts.role_name(self.object).is_none()
+    }
+}
+
 impl Catalog {
     /// Returns the comment on an object or column.
     pub fn comment(&self, subject: Subject) -> Option<&str> {

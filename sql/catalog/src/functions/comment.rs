@@ -15,7 +15,8 @@ impl Call<'_> {
             }
             ("obj_description" | "shobj_description", Some(Datum::Text(catalog))) => {
                 let class = self.catalog.relation(Oid::PG_CATALOG, catalog).map(|relation| relation.identity().2);
-                class.and_then(|class| self.catalog.comment(Subject { class, object, part: 0 }))
+                let subject = class.map(|class| Subject { class, object, part: 0 });
+                subject.filter(|own| !own.is_dropped_role(self.facts)).and_then(|own| self.catalog.comment(own))
             }
             ("obj_description", None) => {
                 let about = |subject: &Subject| subject.object == object && subject.part == 0;

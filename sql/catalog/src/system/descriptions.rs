@@ -5,6 +5,7 @@ use cairn_sql_types::Datum;
 use super::columns::{PG_DESCRIPTION, PG_SHDESCRIPTION};
 use super::row::Row;
 use crate::comment::{built_in, class, entries_of};
+use crate::functions::Facts;
 use crate::schema::Oid;
 use crate::snapshot::Catalog;
 
@@ -32,8 +33,9 @@ pub(super) fn of_objects(catalog: &Catalog) -> Vec<Vec<Datum>> {
 }
 
 /// pg_shdescription
-pub(super) fn of_shared_objects(catalog: &Catalog) -> Vec<Vec<Datum>> {
-    let comments = catalog.comments().filter(|(subject, _)| is_shared(subject.class));
+pub(super) fn of_shared_objects(catalog: &Catalog, facts: &Facts) -> Vec<Vec<Datum>> {
+    let comments =
+        catalog.comments().filter(|(subject, _)| is_shared(subject.class) && !subject.is_dropped_role(facts));
     let row = comments.map(|(subject, text)| {
         Row::of(&PG_SHDESCRIPTION)
             .set("objoid", subject.object)

@@ -174,7 +174,7 @@ static RELATIONS: &[SystemRelation] = &[
     session_dependent(c::PG_SEQUENCES, objects::sequence_view),
     with_rows(c::PG_SETTINGS, SystemRows::Session),
     relation(c::PG_SHDEPEND, privileges::shared_dependencies),
-    relation(c::PG_SHDESCRIPTION, descriptions::of_shared_objects),
+    session_dependent(c::PG_SHDESCRIPTION, descriptions::of_shared_objects),
     relation(c::PG_SHSECLABEL, none),
     relation(c::PG_STATISTIC_EXT, extended_statistics::rows),
     session_dependent(c::PG_TABLES, objects::table_view),
