@@ -134,3 +134,15 @@ alter table base alter id type text;
 alter table base alter id set default 1;
 alter table base alter id type bigint;
 select data_type from pg_sequences where sequencename = 'derived_id_seq';
+-- Django gives each unique varchar column an index for LIKE, which survives a change to citext.
+create table mailbox (id int primary key, email varchar(40) unique);
+create index mailbox_email_like on mailbox (email varchar_pattern_ops);
+insert into mailbox values (1, 'Ann@example.com'), (2, 'bob@example.com');
+alter table mailbox alter email type citext;
+create index mailbox_email_text on mailbox (email text_pattern_ops, id);
+select indexdef from pg_indexes where tablename = 'mailbox' order by indexname;
+select id from mailbox where email = 'ann@EXAMPLE.com';
+select id from mailbox where email like 'ann%';
+select id from mailbox where email::text like 'ann%';
+select id from mailbox where email::text like 'Ann%';
+insert into mailbox values (3, 'BOB@example.com');

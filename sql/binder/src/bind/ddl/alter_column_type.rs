@@ -17,7 +17,7 @@ use super::constraints::{KeyColumn, bind_check_constraint, check_btree_indexable
 use super::conversion::keeps_bytes;
 use super::generated::bind_over_columns;
 use super::identity::identity_sequence;
-use super::index::check_retyped_key;
+use super::index::{check_class_compares_type, check_retyped_key};
 use super::sequence::apply_sequence_options;
 use crate::bind::defaults::{bind_default, unaliased_table_scope};
 use crate::bind::expr::bind_expr;
@@ -190,6 +190,9 @@ fn check_keys(table: &Table, new: &NewType) -> Result<(), SqlError> {
     for index in table.indexes.iter().filter(|index| !index.is_exclusion()) {
         for key in index.columns.iter().filter(|key| key.column() == Some(new.column)) {
             check_retyped_key(index.method, key, new.ty.id)?;
+            if index.unique {
+                check_class_compares_type(key, new.ty.id)?;
+            }
         }
     }
     Ok(())

@@ -48,6 +48,7 @@ pub(super) fn bind_exclusion_constraint(
         }
         let column = bind_index_column(binder, &table, method, item)?;
         let ty = column.ty(&table).id;
+        super::index::check_class_compares_type(&column, ty)?;
         check_operator(method, ty, column.class, &operator.symbol)?;
         operators.push(Arc::from(&*operator.symbol));
         own.push(column);

@@ -42,6 +42,9 @@ pub(super) fn create_index(binder: &mut Binder<'_>, syntax: &CreateIndexSyntax) 
     let mut columns: Vec<IndexColumn> = Vec::with_capacity(syntax.columns.len());
     for item in &syntax.columns {
         let column = bind_index_column(binder, &table, method, item)?;
+        if syntax.unique {
+            check_class_compares_type(&column, column.ty(&table).id)?;
+        }
         columns.push(column);
     }
     let include = included_columns(&table, &syntax.options.include)?;
@@ -373,11 +376,27 @@ fn resolve_operator_class(method: Method, name: &ObjectName, ty: TypeId) -> Resu
 }
 
 fn check_class_takes(class: &OperatorClass, name: &str, ty: TypeId) -> Result<(), SqlError> {
-    if class.takes(ty) {
+    if class.takes(ty) || is_text_class_on_citext(class, ty) {
         return Ok(());
     }
     let message = format!("operator class \"{name}\" does not accept data type {}", type_name(ty));
     Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message))
+}
+
+fn is_text_class_on_citext(class: &OperatorClass, ty: TypeId) -> bool {
+    ty == TypeId::CITEXT && class.input == TypeId::TEXT && class.name.ends_with("_pattern_ops")
+}
+
+/// Raises 0A000 for a key of type `ty` whose operator class distinguishes case, because its stored form does not. That
+/// matters only if the key enforces a constraint or places rows.
+pub(super) fn check_class_compares_type(key: &IndexColumn, ty: TypeId) -> Result<(), SqlError> {
+    match key.class.filter(|class| is_text_class_on_citext(class, ty)) {
+        Some(class) => Err(SqlError::unsupported(format!(
+            "operator class \"{}\" on citext in a unique index, an exclusion constraint or a partition key",
+            class.name
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Checks that an index key still has an operator class after ALTER COLUMN TYPE has changed it to type `ty`.

@@ -207,6 +207,7 @@ fn bind_key_column(
         *message = message.replace("index expression", "partition key expression");
         error
     })?;
+    super::index::check_class_compares_type(&column, column.ty(table).id)?;
     if column.collation.is_some_and(|oid| Oid(oid) >= Oid::FIRST_USER) {
         return Err(SqlError::unsupported("COLLATE with a user-defined collation in a partition key"));
     }
