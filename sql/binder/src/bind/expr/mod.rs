@@ -26,7 +26,7 @@ pub(super) mod operator;
 mod ordered_set;
 mod pattern;
 pub(super) mod result_domain;
-mod row;
+pub(super) mod row;
 pub(super) mod sql_json;
 mod sublink;
 pub(super) mod subscript;

@@ -19,7 +19,7 @@ use crate::bind::scope::{FoundColumn, ScopeColumn, bind_column_ref, find_item, f
 use crate::bind::stored_text::{rewrite_attribute_call, rewrite_functional_field};
 use crate::bind::types::get_user_type;
 use crate::bind::{Binder, error_at, type_name};
-use crate::tree::Expr;
+use crate::tree::{Body, Expr, OutputColumn, Query};
 use cairn_sql_parser::ast::{self, ExprKind, Name};
 use cairn_sql_parser::lexer::token::Pos;
 
@@ -45,6 +45,23 @@ pub(super) fn bind_row(binder: &mut Binder<'_>, items: &[ast::Expr]) -> Result<E
         }
     }
     Ok(Expr::Row(fields, Type::plain(TypeId::RECORD)))
+}
+
+/// Returns the columns of a subquery in FROM or WITH. One that is a ROW constructor has the fields `f1`, `f2` and so on.
+pub(crate) fn columns_with_row_fields(binder: &mut Binder<'_>, query: &Query) -> Vec<OutputColumn> {
+    let mut columns = query.columns.clone();
+    let Body::Select(select) = &query.body else { return columns };
+    for (column, target) in columns.iter_mut().zip(&select.targets) {
+        let Expr::Row(values, _) = &target.expr else { continue };
+        let field = |(number, value): (usize, &Expr)| {
+            let ty = if value.ty().id == TypeId::UNKNOWN { Type::plain(TypeId::TEXT) } else { value.ty() };
+            Attribute { name: format!("f{number}").into(), ty, domain: ty.said.domain }
+        };
+        if column.ty == Type::plain(TypeId::RECORD) {
+            column.ty = local_row_type(binder, (1..).zip(values).map(field).collect());
+        }
+    }
+    columns
 }
 
 /// Binds `t.*` as a single row value.

@@ -26,6 +26,7 @@ use self::join::bind_join;
 use self::sample::bind_sample_item;
 use self::view::{bind_view_dependency, bind_view_item, find_view_dependency, record_view_dependency};
 use super::access::{check_columns, record_read};
+use super::expr::row::columns_with_row_fields;
 use super::namespace::resolve_relation;
 use super::query::{QueryMode, bind_subquery};
 use super::scope::{CteState, ScopeColumn, ScopeItem};
@@ -389,7 +390,7 @@ fn bind_subquery_item(
     let subquery =
         with_siblings(binder, visible, table.lateral, |binder| bind_subquery(binder, query, QueryMode::default()))?;
     let rel = binder.new_rel();
-    let columns = output_scope(rel, &subquery.query.columns);
+    let columns = output_scope(rel, &columns_with_row_fields(binder, &subquery.query));
     let name: Arc<str> = Arc::from(table.alias.as_ref().map_or("unnamed_subquery", |alias| &*alias.name.text));
     let mut scope = make_scope_item(binder, rel, &name, None, columns, table.alias.as_ref())?;
     if table.alias.is_none() {

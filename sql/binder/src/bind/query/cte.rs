@@ -10,6 +10,7 @@ use super::search_cycle::expand_search_cycle;
 use super::setop::{target_pos, unify_operands};
 use super::{QueryMode, bind_subquery};
 use crate::bind::expr::collation::collation_name;
+use crate::bind::expr::row::columns_with_row_fields;
 use crate::bind::scope::{CteState, ScopeCte};
 use crate::bind::{Binder, bind_statement, error_at, type_name};
 use crate::tree::{Body, Cte, CteId, OutputColumn, Query, SetKind, Subquery};
@@ -92,7 +93,7 @@ fn bind_plain_cte(binder: &mut Binder<'_>, item: &ast::Cte) -> Result<Cte, SqlEr
         return Err(error_at(SqlState::SYNTAX_ERROR, "WITH query is not recursive", item.name.pos));
     }
     let Subquery { query, outer } = bind_subquery(binder, &item.query, QueryMode::default())?;
-    let columns = named_columns(item, &query.columns)?;
+    let columns = named_columns(item, &columns_with_row_fields(binder, &query))?;
     let id = binder.new_cte();
     let name: Arc<str> = Arc::from(&*item.name.text);
     binder.level().ctes.push(ScopeCte {
