@@ -57,6 +57,22 @@ fn membership_tests_use_lookups() {
 }
 
 #[test]
+fn semi_joins_do_not_pair_duplicate_keys() {
+    let server = Server::start(&[]);
+    let mut client = table(&server, ", primary key (id))");
+    client.ok("set cairn.executor = analytics");
+    assert_counts(
+        &server,
+        &mut client,
+        &[
+            ("select count(*) from t where v % 2 in (select 2 * (v % 2) from t)", ROWS / 2),
+            ("select count(*) from t a where not exists (select from t b where b.v * 0 = a.v % 2)", ROWS / 2 + 1),
+            ("select count(*) from (select v % 2 from t intersect select v * 0 from t) q", 2),
+        ],
+    );
+}
+
+#[test]
 fn joins_use_hashing() {
     let server = Server::start(&[]);
     assert_counts(

@@ -10,6 +10,7 @@ use rustc_hash::FxHashSet;
 
 use super::join_keys::guards_in;
 use super::scope::{Plan, Slot, is_volatile};
+use super::unique_keys::without_repeated_matches;
 use super::{Domain, Lowered, Lowerer};
 use crate::aggregate::{Call, Kernel, Stage};
 use crate::append::Append;
@@ -367,6 +368,8 @@ pub(super) fn join_plans(
     null_is_equal: bool,
 ) -> Result<LogicalPlan, SqlError> {
     let nulls = if null_is_equal { NullEquality::NullEqualsNull } else { NullEquality::NullEqualsNothing };
+    let needs_one_match = matches!(kind, JoinType::LeftSemi | JoinType::LeftAnti) && condition.is_none();
+    let right = if needs_one_match { without_repeated_matches(&left, right, &keys)? } else { right };
     let builder = LogicalPlanBuilder::from(left);
     let joined = match keys.0.is_empty() && condition.is_none() && kind == JoinType::Inner {
         true => builder.cross_join(right),

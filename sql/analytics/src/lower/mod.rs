@@ -53,6 +53,7 @@ mod scope;
 mod select;
 mod setcall;
 mod subquery;
+mod unique_keys;
 mod window;
 
 pub(crate) use join_keys::DATETIME_KEY;
