@@ -122,3 +122,25 @@ fn long_queries_report_progress() {
     });
     assert_eq!(watcher.ok(&format!("select count(*) from cairn_progress where pid = {process}")).value(), "0");
 }
+
+/// A table's first scan bypasses the cache, and its threads read different key ranges.
+#[test]
+fn a_parallel_scan_of_the_engine_returns_each_row_once() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    client.ok("set cairn.executor = analytics; set force_parallel_mode = on");
+    let keys = ["i", "i::bigint * i * i - 5000", "md5(i::text)", "repeat('k', i % 20) || i", "i"];
+    for engine in ENGINES {
+        for (key, rows) in keys.into_iter().zip([3_000, 3_000, 3_000, 3_000, 0]) {
+            client.ok(&format!(
+                "begin; create table t using {engine} as select {key} id, i from generate_series(1, {rows}) i;
+                 alter table t add primary key (id); commit"
+            ));
+            let count = "select count(*), count(distinct i) from t";
+            assert_eq!(client.ok(count).text(), format!("{rows},{rows}"), "{engine}: {key}");
+            client.ok("begin; delete from t where i % 2 = 0");
+            assert_eq!(client.ok(count).text(), format!("{0},{0}", rows / 2), "{engine}: {key}");
+            client.ok("rollback; drop table t");
+        }
+    }
+}

@@ -20,6 +20,7 @@ mod probe;
 mod read_set;
 pub(crate) mod source;
 mod stored;
+mod stripes;
 mod system_rows;
 
 use std::fmt;
@@ -331,8 +332,8 @@ impl ExecutionPlan for LeafExec {
         let wanted = self.wanted.clone().offered(self.offered.clone(), schema.clone());
         let begin = || Reading::new(&self.source, self.access.as_ref(), &self.wanted, &self.run);
         let reading = match &self.shared {
-            Some(shared) => shared.get_or_init(begin).clone(),
-            None => begin(),
+            Some(shared) => shared.get_or_init(|| Arc::new(begin().striped(self.access.as_ref(), &self.run))).clone(),
+            None => Arc::new(begin()),
         };
         let works_ahead = self.shared.is_none() && reading.is_long();
         let scan = Scan::new(self.source.clone(), self.access.clone(), wanted, self.run.clone(), reading);

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::ops::{Bound, Range};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use cairn_base::Timestamp;
@@ -28,6 +28,7 @@ use super::file::FileScan;
 use super::key::{Access, row_key};
 use super::read_set;
 use super::stored::{Opened, StoredRows};
+use super::stripes::stripes;
 use super::system_rows::Rows;
 use crate::aggregate::size_of_datum;
 use crate::column_cache::{Block, CacheReader, CacheScan, Part, Piece};
@@ -230,6 +231,7 @@ struct CacheCursor {
 }
 
 /// The state of a table scan that all of its threads share.
+#[derive(Default)]
 pub(super) struct Reading {
     /// The query's view, which records the scan's columns and filter with its reads.
     view: Option<SnapshotView>,
@@ -237,6 +239,9 @@ pub(super) struct Reading {
     copy: Option<Arc<CacheScan>>,
     position: Mutex<Position>,
     is_expected: AtomicBool,
+    /// The key ranges of a parallel scan of the engine, each with its own state, and how many threads have asked for one.
+    stripes: Vec<(Access, Arc<Reading>)>,
+    claims: AtomicUsize,
 }
 
 /// The position at which the next batch starts. No cursor stays open between batches.
@@ -258,7 +263,7 @@ impl Position {
 }
 
 impl Reading {
-    pub(super) fn new(source: &Source, access: Option<&Access>, wanted: &ScanSpec, run: &Run) -> Arc<Self> {
+    pub(super) fn new(source: &Source, access: Option<&Access>, wanted: &ScanSpec, run: &Run) -> Self {
         let reads_all = access.is_some_and(Access::is_whole_table) && wanted.limit.is_none();
         let view = match (source, access) {
             (Source::Table(table), Some(access)) => read_set::view_for(table, access, wanted, run),
@@ -271,12 +276,18 @@ impl Reading {
         if let (Source::Table(table), Some(access)) = (source, access) {
             access.count(table, run, 1, 0);
         }
-        Arc::new(Self {
-            view,
-            copy: copy.map(Arc::new),
-            position: Mutex::default(),
-            is_expected: AtomicBool::new(false),
-        })
+        Self { view, copy: copy.map(Arc::new), ..Self::default() }
+    }
+
+    /// Splits a scan of a whole table into stripes, unless it uses the column cache.
+    pub(super) fn striped(self, access: Option<&Access>, run: &Run) -> Self {
+        let (Some(access), Ok(view), None) = (access, run.view(), &self.copy) else { return self };
+        debug_assert!(access.is_whole_table());
+        let stripe = |range| {
+            let reading = Self { view: self.view.clone(), is_expected: AtomicBool::new(true), ..Self::default() };
+            (Access { ranges: vec![range], ..access.clone() }, Arc::new(reading))
+        };
+        Self { stripes: stripes(view, access.space).into_iter().flatten().map(stripe).collect(), ..self }
     }
 
     /// Returns whether the scan reads enough cached parts for a prefetch thread.
@@ -292,6 +303,10 @@ pub(crate) struct Scan {
     wanted: ScanSpec,
     run: Arc<Run>,
     reading: Arc<Reading>,
+    /// The state of the whole scan if it has stripes, in which case `access` and `reading` are those of one stripe.
+    striped: Option<Arc<Reading>>,
+    /// The stripes that it has helped to finish.
+    helped: usize,
     /// The position of the next row in `computed`.
     place: usize,
     returned: usize,
@@ -319,6 +334,8 @@ impl Scan {
             access,
             wanted,
             run,
+            striped: None,
+            helped: 0,
             reading,
             place: 0,
             returned: 0,
@@ -439,7 +456,14 @@ impl Scan {
         self.ahead = rows.min(left.max(self.ahead * 2));
         let mut stored = std::mem::take(&mut self.stored);
         stored.clear();
-        self.gather(table, self.ahead, &mut stored)?;
+        if self.reading.stripes.is_empty() {
+            self.gather(table, self.ahead, &mut stored)?;
+        } else {
+            self.striped = Some(self.reading.clone());
+        }
+        while stored.len() == 0 && self.next_stripe() {
+            self.gather(table, self.ahead, &mut stored)?;
+        }
         if stored.len() == 0 {
             return Ok(None);
         }
@@ -466,6 +490,19 @@ impl Scan {
         let columns = self.wanted.columns(&opened, &picked)?;
         self.stored = stored;
         Ok(Some(columns))
+    }
+
+    /// Moves to a stripe that no thread has started, or else joins the threads that are still reading theirs.
+    fn next_stripe(&mut self) -> bool {
+        let Some(whole) = &self.striped else { return false };
+        let mut stripe = whole.stripes.get(whole.claims.fetch_add(1, Ordering::Relaxed));
+        if stripe.is_none() {
+            stripe = whole.stripes.get(self.helped);
+            self.helped += 1;
+        }
+        let Some((access, reading)) = stripe.cloned() else { return false };
+        (self.access, self.reading) = (Some(access), reading);
+        true
     }
 
     /// Returns the rows in this range that satisfy all conditions.
