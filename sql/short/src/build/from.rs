@@ -191,7 +191,9 @@ impl Builder<'_> {
                 let [enforced, tested] = [&input.enforced, &input.filter].map(|own| exprs(own).collect::<Vec<_>>());
                 let terms = self.filter_terms(&shape.table, false);
                 let filter = self.scan_filter((*rel, shape, &access.method), terms, [&enforced, &tested]);
-                self.table((*rel, alias, shape), (&access.method, used, filter.as_ref()), may_stop)?
+                let scan = self.table((*rel, alias, shape), (&access.method, used, filter.as_ref()), may_stop)?;
+                self.set_prefilter(*rel, &access.method, &input.filter);
+                scan
             }
             Source::Partitions(scan) => {
                 let FromItem::Table { alias, .. } = item_of(from, scan.rel)? else { return Err(NotShort("no table")) };

@@ -2,20 +2,21 @@
 
 use std::sync::{Arc, OnceLock};
 
-use cairn_sql_binder::tree::{LockWait, RelId};
+use cairn_sql_binder::tree::{Expr, LockWait, RelId};
 use cairn_sql_types::row::RowLayout;
 use cairn_txn::ColumnReadSet;
 
 use super::grouping::sort_column;
 use super::{Builder, Stream};
 use crate::exec::Node;
+use crate::exec::prefilter::PrefilterPlan;
 use crate::exec::register::RegisterId;
 use crate::exec::scan::{RowUsage, Scan, ScanChoice, ScanPlan, ScanTarget, ScanUnion};
 use crate::exec::scan_filter::FilterPlan;
 use crate::explain::Explain;
-use crate::plan::Planned;
 use crate::plan::access::{Choice, IndexScan, Method};
 use crate::plan::conjunct::Conjuncts;
+use crate::plan::{Planned, is_volatile};
 use crate::shape::{IndexRef, KeyPart, TableShape, is_lossless};
 
 /// The filter that the scans of a table record.
@@ -28,11 +29,12 @@ pub(super) struct ScannedTable {
     index: Option<IndexRef>,
     /// The wait policy, if its rows are locked.
     pub(super) lock: Option<LockWait>,
+    prefilter: Option<Arc<PrefilterPlan>>,
 }
 
 impl ScannedTable {
     pub(super) fn without_index(target: Arc<ScanTarget>) -> Self {
-        Self { target, index: None, lock: None }
+        Self { target, index: None, lock: None, prefilter: None }
     }
 }
 
@@ -74,9 +76,21 @@ impl Builder<'_> {
         let stream = self.access(&target, alias, (method, filter), may_stop)?;
         let index = if let Method::Index(scan) = method { Some(scan.index) } else { None };
         self.names.add_table(rel, alias, &shape.table);
-        self.tables.push(ScannedTable { target, index, lock: None });
+        self.tables.push(ScannedTable { target, index, lock: None, prefilter: None });
         let explain = stream.explain.with("Index Cond", used.iter().map(|conjunct| &conjunct.expr));
         Ok(self.with_subplans(Stream { explain, ..stream }))
+    }
+
+    /// Tells the scan that was built last which conjuncts are tested above it, if it reads a range of the primary key.
+    pub(super) fn set_prefilter(&mut self, rel: RelId, method: &Method, tested: &Conjuncts) {
+        let is_range =
+            matches!(method, Method::Index(scan) if scan.index == IndexRef::Primary && !scan.condition.is_point);
+        let tested = tested.iter().map(|own| &own.expr);
+        let is_wanted = is_range && !tested.clone().any(is_volatile);
+        let conditions: Vec<_> = tested.take_while(|own| is_wanted && !own.any(Expr::is_subquery)).cloned().collect();
+        if let Some(table) = self.tables.last_mut().filter(|_| !conditions.is_empty()) {
+            table.prefilter = Some(Arc::new(PrefilterPlan { rel, conditions }));
+        }
     }
 
     pub(super) fn access(
@@ -174,7 +188,7 @@ impl Builder<'_> {
             scan.read.get_or_init(|| read.collect());
         }
         let mut index_only = Vec::new();
-        for ScannedTable { target, index, lock } in &self.tables {
+        for ScannedTable { target, index, lock, prefilter } in &self.tables {
             let (shape, read) = (&*target.shape, &columns[target.output]);
             let is_index_only = lock.is_none() && index.is_some_and(|index| covers(shape, index, read));
             index_only.extend(is_index_only.then_some(target.output));
@@ -186,6 +200,7 @@ impl Builder<'_> {
                 columns: column_read_set(shape, read.iter().copied()).filter(|_| lock.is_none()),
                 has_range_columns: *index == Some(IndexRef::Primary),
                 skips_locked: *lock == Some(LockWait::SkipLocked),
+                prefilter: prefilter.clone(),
             });
         }
         index_only

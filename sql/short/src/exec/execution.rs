@@ -319,6 +319,12 @@ impl Work {
         Ok(())
     }
 
+    /// Counts work that has been done already.
+    #[inline]
+    pub(crate) fn add(&mut self, units: u64) {
+        self.done += units;
+    }
+
     /// Returns the units of work that the execution has done.
     pub(crate) fn done(&self) -> u64 {
         self.done

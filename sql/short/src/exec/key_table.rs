@@ -90,6 +90,7 @@ fn hash(columns: Columns<'_>, row: &[Datum]) -> u32 {
                 let mut hasher = FxHasher::default();
                 match (value, *ty) {
                     (Datum::Text(text), TypeId::TEXT | TypeId::VARCHAR) => hasher.write(text.as_bytes()),
+                    (Datum::Uuid(uuid), _) => hasher.write(uuid),
                     _ => hash_datum(*ty, value, &mut hasher),
                 }
                 hasher.finish()
@@ -106,6 +107,7 @@ fn hash(columns: Columns<'_>, row: &[Datum]) -> u32 {
 fn is_same(ty: TypeId, a: &Datum, b: &Datum) -> bool {
     match (a, b) {
         (Datum::Text(a), Datum::Text(b)) if Arc::ptr_eq(a, b) || a.as_bytes() == b.as_bytes() => true,
+        (Datum::Uuid(a), Datum::Uuid(b)) => a == b,
         _ => match (integer(a), integer(b)) {
             (Some(a), Some(b)) => a == b,
             _ => a.same(ty, b),

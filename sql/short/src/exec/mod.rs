@@ -25,6 +25,7 @@ pub(crate) mod materialize;
 pub(crate) mod memo;
 pub(crate) mod merge;
 pub(crate) mod partitions;
+pub(crate) mod prefilter;
 pub(crate) mod read_ahead;
 pub(crate) mod register;
 pub(crate) mod scan;

@@ -4,6 +4,7 @@
 //! A whole batch enters the read set. A serializable scan that may stop early therefore starts with single entries, so
 //! that it conflicts with little more than it returns.
 
+use std::cell::OnceCell;
 use std::sync::{Arc, OnceLock};
 
 use cairn_base::{SpaceId, Timestamp};
@@ -14,6 +15,7 @@ use rustc_hash::FxHashSet;
 
 use super::evaluator::{Evaluator, Expressions};
 use super::lock::lock_for_read;
+use super::prefilter::{Prefilter, PrefilterPlan};
 use super::read_ahead::{AdjacentRows, unrecorded};
 use super::register::RegisterId;
 use super::scan_filter::{FilterPlan, RecordedFilter};
@@ -90,6 +92,8 @@ pub(crate) struct RowUsage {
     pub(crate) has_range_columns: bool,
     /// Whether the rows are locked with SKIP LOCKED, so that the scan does not enter the read set.
     pub(crate) skips_locked: bool,
+    /// The conditions above the scans.
+    pub(crate) prefilter: Option<Arc<PrefilterPlan>>,
 }
 
 /// The plan of a [`Scan`].
@@ -123,6 +127,8 @@ pub(crate) struct Scan {
     adjacent: AdjacentRows,
     /// The filter that enters the read set. It outlasts a rewind, so that a run with the same values can share it.
     filter: Option<RecordedFilter>,
+    /// It is bound once the scan has proved long, and also outlasts a rewind.
+    prefilter: OnceCell<Option<Prefilter>>,
     /// The number of entries that it has read since it started, and that the consumer reads at most.
     entries: usize,
     bound: Option<usize>,
@@ -137,6 +143,8 @@ struct Batch {
     /// The end of each entry's key and value in `bytes`.
     ends: Vec<(usize, usize)>,
     next: usize,
+    /// The key of the last entry that was read, if the prefilter has rejected it, and otherwise empty.
+    rejected: Vec<u8>,
     /// Whether it contains the last entry of its span.
     is_last: bool,
     /// Whether [`Scan::adjacent`] belongs to this batch.
@@ -169,17 +177,36 @@ impl Batch {
         self.bytes.extend_from_slice(key);
         self.bytes.extend_from_slice(value);
         self.ends.push((self.bytes.len() - value.len(), self.bytes.len()));
+        self.rejected.clear();
+    }
+
+    #[inline]
+    fn reject(&mut self, key: &[u8]) {
+        debug_assert!(!key.is_empty());
+        self.rejected.clear();
+        self.rejected.extend_from_slice(key);
+    }
+
+    /// Returns the key after which the next batch starts.
+    fn last_key(&self) -> Option<&[u8]> {
+        if self.rejected.is_empty() {
+            Some(self.entry(self.ends.len().checked_sub(1)?).0)
+        } else {
+            Some(&self.rejected)
+        }
     }
 
     /// Removes the entries that have not been returned, so that the next batch reads them again.
     fn discard_rest(&mut self) {
         self.ends.truncate(self.next);
+        self.rejected.clear();
         self.is_last = false;
     }
 
     fn clear(&mut self) {
         self.bytes.clear();
         self.ends.clear();
+        self.rejected.clear();
         (self.next, self.is_last, self.has_read_ahead) = (0, false, false);
     }
 }
@@ -199,6 +226,7 @@ impl Scan {
             batch: Batch::default(),
             adjacent: AdjacentRows::default(),
             filter: None,
+            prefilter: OnceCell::new(),
             entries: 0,
             bound: None,
             key: Vec::new(),
@@ -330,7 +358,8 @@ impl Scan {
             cx.work.count(SEEK_UNITS)?;
             match self.read_batch(cx.exec) {
                 Err(Stop::Fetch(task)) => return Err(self.fetch_following_spans(*task, cx.exec)),
-                read => read?,
+                // A rejected entry takes less than half of the work.
+                rejected => cx.work.add(rejected?.div_ceil(2)),
             }
         }
         Ok(true)
@@ -406,9 +435,8 @@ impl Scan {
         if self.batch.is_last {
             self.is_within_span = false;
             self.spans.pop();
-        } else if let (Some(span), Some(last)) = (self.spans.last_mut(), self.batch.ends.len().checked_sub(1)) {
+        } else if let (Some(span), Some(last)) = (self.spans.last_mut(), self.batch.last_key()) {
             self.is_within_span = true;
-            let (last, _) = self.batch.entry(last);
             match self.plan.backward {
                 true => span.end = Some(last.to_vec()),
                 // The smallest greater key.
@@ -429,24 +457,40 @@ impl Scan {
         entries.clamp(1, BATCH_ENTRIES_MAX)
     }
 
-    /// Reads entries from the start of the current span.
-    fn read_batch(&mut self, exec: &ExecContext<'_>) -> Result<(), Stop> {
+    /// Reads entries from the start of the current span. Returns the number that the prefilter has rejected.
+    fn read_batch(&mut self, exec: &ExecContext<'_>) -> Result<u64, Stop> {
         let reads_singly = exec.scratch.cursor.as_ref().is_some_and(|cursor| cursor.reads_singly);
         let wanted = if reads_singly { 1 } else { self.batch_entries(exec.txn) };
-        let (Some(span), batch) = (self.spans.last(), &mut self.batch) else { return Ok(()) };
+        let (Some(span), batch) = (self.spans.last(), &mut self.batch) else { return Ok(0) };
+        let (layout, usage) = (&*self.plan.target.shape.layout, self.plan.target.usage());
+        let is_long = self.plan.index == IndexRef::Primary && self.entries >= BATCH_ENTRIES_MAX;
+        let prefilter = usage.prefilter.as_ref().filter(|_| is_long);
+        let prefilter = prefilter.and_then(|own| self.prefilter.get_or_init(|| own.bind(layout, exec.params)).as_ref());
         batch.snapshot = exec.txn.snapshot();
         let mut cursor = self.plan.open(span, self.filter.as_ref(), exec)?;
-        while batch.ends.len() < wanted && batch.bytes.len() < BATCH_BYTES_MAX && !batch.is_last {
+        let (mut entries, mut bytes) = (0, 0);
+        while entries < wanted && bytes < BATCH_BYTES_MAX && !batch.is_last {
             match cursor.next() {
-                Ok(Some(entry)) => batch.push(entry.key, entry.value, wanted),
+                Ok(Some(entry)) => {
+                    (entries, bytes) = (entries + 1, bytes + entry.key.len() + entry.value.len());
+                    match prefilter.is_none_or(|own| own.may_pass(layout, entry.value)) {
+                        true => batch.push(entry.key, entry.value, wanted),
+                        false => batch.reject(entry.key),
+                    }
+                }
                 Ok(None) => batch.is_last = true,
-                Err(error) if batch.ends.is_empty() => return Err(error.into()),
+                Err(error) if entries == 0 => return Err(error.into()),
                 // The next batch meets the error again.
                 Err(_) => break,
             }
         }
-        self.entries += batch.ends.len();
-        Ok(())
+        self.entries += entries;
+        let rejected = (entries - batch.ends.len()) as u64;
+        if rejected > 0 {
+            let (counters, rows) = self.plan.counters(exec);
+            counters.add(rows, rejected);
+        }
+        Ok(rejected)
     }
 
     /// Extends the fetch of the current span to the following ones.
