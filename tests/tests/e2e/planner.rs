@@ -474,3 +474,56 @@ fn pg_stats_shows_only_what_a_role_may_read() {
         assert_eq!(client.ok("select attname from pg_stats order by 1").text(), visible, "{change}");
     }
 }
+
+#[test]
+fn contradictory_conditions_read_nothing() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    create_tickets(&mut client, "memtx");
+    client.ok("create type level as enum ('low', 'mid', 'high'); alter table ticket add level level default 'low',
+         add serial bigint default 1");
+    client.ok("analyze; set cairn.executor = short");
+    // Both texts of a pair share a cached statement, and only the first is contradictory.
+    for (never, sometimes) in [
+        ("city = 3 and city in (4, 5)", "city = 4 and city in (4, 5)"),
+        ("serial = 2 and serial in (1, 3)", "serial = 1 and serial in (1, 3)"),
+        ("note = 'x' and note <> 'x'", "note = 'x' and note <> 'y'"),
+        ("level = 'low' and level = 'mid'", "level = 'low' and level = 'low'"),
+        ("level = 'low' and level in ('mid', 'high')", "level = 'low' and level in ('mid', 'low')"),
+        ("city > 9 and city < 4", "city > 4 and city < 9"),
+        ("city = 3 and (city is null or city > 3)", "city = 4 and (city is null or city > 3)"),
+    ] {
+        for (condition, most) in [(never, 0), (sometimes, 10_000), (never, 0)] {
+            assert_reads(&mut client, &format!("select count(*) from ticket where {condition}"), most);
+        }
+    }
+}
+
+#[test]
+fn a_constant_in_a_subquery_restricts_the_outer_query() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    create_tickets(&mut client, "memtx");
+    client.ok("analyze; set cairn.executor = short");
+    for test in [
+        "exists (select from ticket b where b.city = a.id and b.city = 3)",
+        "id in (select city from ticket where city = 3)",
+    ] {
+        assert_reads(&mut client, &format!("select id from ticket a where {test} and note is null"), 5);
+        assert_reads(&mut client, &format!("select count(*) from ticket a where not ({test})"), 20_000);
+    }
+}
+
+/// As in [`check_fallback`], the ordered scan finds the archived tickets last.
+#[test]
+fn a_subquery_of_a_write_has_a_fallback() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    create_tickets(&mut client, "memtx");
+    client.ok("analyze; set cairn.executor = short");
+    let newest = "select id from ticket where state = 'archived' order by at desc limit 2";
+    for (write, ids) in [("update ticket set note = 'y'", "299;300"), ("delete from ticket", "299;300")] {
+        let (answer, read) = counted(&mut client, &format!("{write} where id in ({newest}) returning id"));
+        assert!(answer == ids && read < 3_000, "{write}: {answer} after {read} rows");
+    }
+}

@@ -38,7 +38,7 @@ impl Planner<'_> {
         conditions.into_iter().flat_map(Expr::conjuncts).map(|expr| self.conjunct(expr.clone(), false)).collect()
     }
 
-    fn conjunct(&self, expr: Expr, is_implied: bool) -> Planned<Rc<Conjunct>> {
+    pub(super) fn conjunct(&self, expr: Expr, is_implied: bool) -> Planned<Rc<Conjunct>> {
         let (relations, cost) = (relations(&expr), self.expression_cost(&expr)?);
         Ok(Rc::new(Conjunct {
             is_volatile: is_volatile(&expr),
@@ -169,7 +169,8 @@ pub(super) fn equal(left: &Expr, right: &Expr) -> Option<Expr> {
     Some(Expr::Call { function, args: vec![left.clone(), right.clone()], ty: Type::plain(TypeId::BOOL) })
 }
 
-fn is_simple(side: &&Expr) -> bool {
+/// Returns whether an operand is a column, a constant or a parameter.
+pub(super) fn is_simple(side: &&Expr) -> bool {
     !side.any(|part| !matches!(part, Expr::Column(..) | Expr::Relabel(..) | Expr::Const(..) | Expr::Param(..)))
 }
 

@@ -95,9 +95,10 @@ impl Planner<'_> {
         }
         let mut path = search.best()?;
         if path.cost.per_loop(1.0) > CHEAP_MICROS {
-            let null_gate = self.null_gate(search.conjuncts[..written].iter().map(|(conjunct, _)| &conjunct.expr))?;
-            if null_gate.is_some() || gate.iter().any(|test| self.is_contradiction(test)) {
-                gate.extend(null_gate);
+            let exprs = Vec::from_iter(search.conjuncts[..written].iter().map(|(conjunct, _)| &conjunct.expr));
+            let false_gate = self.null_gate(exprs.iter().copied())?.or(self.contradiction_gate(&exprs)?);
+            if false_gate.is_some() || gate.iter().any(|test| self.is_contradiction(test)) {
+                gate.extend(false_gate);
                 self.assumptions.count_alternatives(2);
                 (path.cost, path.runner_up) = (Cost::of_rows(1.0), None);
             }

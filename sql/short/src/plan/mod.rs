@@ -6,6 +6,7 @@
 pub(crate) mod access;
 mod assumptions;
 pub(crate) mod conjunct;
+mod contradiction;
 pub(crate) mod cost;
 pub(crate) mod cte;
 pub(crate) mod from;
@@ -280,6 +281,8 @@ pub(crate) struct Planner<'a> {
     assumptions: Assumptions<'a>,
     /// Whether parts of the statement may run twice, or be abandoned.
     is_repeatable: bool,
+    /// Whether that holds for the subquery that is being planned, although the statement has effects.
+    in_repeatable_subquery: Cell<bool>,
     shapes: RefCell<FxHashMap<Oid, Arc<TableShape>>>,
     statistics: RefCell<Vec<(Arc<Table>, Arc<TableStatistics>)>>,
     ctes: RefCell<FxHashMap<CteId, cte::CteUse>>,
@@ -311,6 +314,7 @@ impl<'a> Planner<'a> {
             source: None,
             assumptions,
             is_repeatable: false,
+            in_repeatable_subquery: Cell::new(false),
             shapes,
             statistics,
             ctes,
@@ -327,7 +331,7 @@ impl<'a> Planner<'a> {
 
     /// Returns whether the current join should keep its second-best plan.
     fn wants_fallback(&self) -> bool {
-        self.is_repeatable
+        (self.is_repeatable || self.in_repeatable_subquery.get())
             && self.depth.get() <= FALLBACK_DEPTH_MAX
             && self.statistics.borrow().iter().any(|(_, own)| own.row_count() >= access::LARGE_TABLE_ROWS)
     }

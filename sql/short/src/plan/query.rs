@@ -126,7 +126,11 @@ impl Planner<'_> {
     /// rest of the statement, runs there as a whole.
     pub(super) fn closed_query(&self, subquery: &Subquery, demand: &Demand) -> Planned<QueryPath> {
         if !(HAS_THREADS && self.options.force && subquery.outer.is_empty() && is_external(&subquery.query)) {
-            return self.query(&subquery.query, demand);
+            let is_repeatable = !self.is_repeatable && subquery.outer.is_empty() && is_self_contained(&subquery.query);
+            let outer = self.in_repeatable_subquery.replace(is_repeatable);
+            let path = self.query(&subquery.query, demand);
+            self.in_repeatable_subquery.set(outer);
+            return path;
         }
         let (body, filter) =
             (BodyPath::External(Arc::new(subquery.query.clone())), (demand.rel, demand.conditions.clone()));
@@ -263,6 +267,13 @@ pub(crate) fn operands(mut query: &Query) -> Vec<&Query> {
     operands.push(query);
     operands.reverse();
     operands
+}
+
+/// Returns whether a query has no effects, and reads no CTE, which might have some.
+fn is_self_contained(query: &Query) -> bool {
+    let mut reads_cte = false;
+    for_each_item(query, &mut |item| reads_cte |= matches!(item, FromItem::Cte { .. }));
+    !reads_cte && super::is_repeatable(query)
 }
 
 /// Returns whether a query reads a relation that only the analytics executor has, and can run there by itself.

@@ -16,8 +16,9 @@ use cairn_sql_binder::tree::{
 };
 use cairn_sql_catalog::hidden_rows::{BarrierReads, has_policies};
 use cairn_sql_types::Datum;
+use cairn_sql_types::members::Members;
 
-use super::conjunct::{Conjunct, Conjuncts, equality, is_movable, is_volatile_call, relations};
+use super::conjunct::{Conjunct, Conjuncts, equal, equality, is_movable, is_simple, is_volatile_call, relations};
 use super::from::{Flat, item_of, provided_by};
 use super::input::HashKey;
 use super::select::{plain_query, replace};
@@ -91,7 +92,7 @@ impl Planner<'_> {
         let Some((Decorrelated { subquery, links }, is_anti)) = split(condition, rel, from, &outer) else {
             return Ok(None);
         };
-        let (links, gate): (Conjuncts, Conjuncts) =
+        let (links, mut gate): (Conjuncts, Conjuncts) =
             self.conjuncts(&links)?.into_iter().partition(|link| link.relations.contains(&rel));
         let is_correlated = condition.any(|part| part.subquery().is_some_and(|own| reads_any(&own.outer, &outer)));
         let runs_once = !is_correlated && must_run_once(&subquery.query);
@@ -101,6 +102,10 @@ impl Planner<'_> {
         // Any other link could be pushed into the subquery, which would change its effects.
         if !links.iter().any(is_key) || runs_once && !links.iter().all(is_key) {
             return Ok(None);
+        }
+        if !runs_once {
+            let implied = links.iter().filter_map(|link| with_known_key(&link.expr, rel, &subquery.query));
+            gate.extend(self.conjuncts(&implied.collect::<Vec<_>>())?);
         }
         let columns = (0..subquery.query.columns.len()).map(|column| (rel, column)).collect();
         Ok(Some(SemiJoin { from: as_item(rel, subquery), columns, is_anti, links, gate, runs_once }))
@@ -127,6 +132,21 @@ impl Planner<'_> {
 
 fn as_item(rel: RelId, subquery: Subquery) -> FromItem {
     FromItem::Subquery { rel, subquery: Box::new(subquery), lateral: false, alias: "subquery".into() }
+}
+
+/// Derives `a.k = 5` from the link `s.k = a.k`, if the subquery `s` has the condition `k = 5`.
+fn with_known_key(link: &Expr, rel: RelId, query: &Query) -> Option<Expr> {
+    let Body::Select(select) = &query.body else { return None };
+    let is_usable =
+        |[a, b]: &[&Expr; 2]| Members::kind(a.ty().id, b.ty().id).is_some() && [*a, *b].iter().all(is_simple);
+    let (at, outer) = match equality(link).filter(is_usable)? {
+        [Expr::Column(of, at, _), outer] | [outer, Expr::Column(of, at, _)] if *of == rel => (*at, outer),
+        _ => return None,
+    };
+    let key = Some(&select.targets[at].expr).filter(|key| matches!(key, Expr::Column(..)))?;
+    let mut equalities = select.filter.iter().flat_map(Expr::conjuncts).filter_map(equality).filter(is_usable);
+    let [_, value] = equalities.find(|[column, value]| column.is_same(key) && relations(value).is_empty())?;
+    equal(outer, value).filter(|implied| !relations(implied).contains(&rel))
 }
 
 /// Returns whether a query has effects, or keeps rows that another plan might not choose. A subquery in one of its
