@@ -16,14 +16,18 @@ use crate::plan::prepared::Prepared;
 use crate::plan::{prepare, variants};
 use crate::settings::Executor;
 
-/// The time of the analytics executor in microseconds: to start, for each row of the tables, and the most that the core
-/// should spend to save it.
-const ANALYTICS_START: f64 = 1_500.0;
-const ANALYTICS_ROW: f64 = 0.03;
+/// The time of the analytics executor in microseconds: to start, for each row of a table in the column cache and of a
+/// table that is too small for it, and the most that the core should spend to save it.
+const ANALYTICS_START: f64 = 2_500.0;
+const ANALYTICS_ROW: f64 = 0.04;
+const ANALYTICS_UNCACHED_ROW: f64 = 0.25;
 const ANALYTICS_MAX: f64 = 40_000.0;
 
 /// The microseconds that the analytics executor needs to plan and start each relation after the first.
-const ANALYTICS_RELATION: f64 = 1_000.0;
+const ANALYTICS_RELATION: f64 = 1_500.0;
+
+/// The rows from which the column cache holds a table.
+const CACHED_ROWS_MIN: u64 = 10_000;
 
 /// The microseconds of one unit of work on the core.
 const UNIT: f64 = 0.12;
@@ -39,8 +43,10 @@ const ANALYTICS_COLD_ROW: f64 = 0.6;
 /// The least budget of a statement that is expected to finish on the core.
 const BUDGET_MIN: u64 = 20_000;
 
-/// The budget of a statement that is expected to be too large, but may be small for its parameter values.
-const TRIAL_BUDGET: u64 = 4_000;
+/// The budget of a statement that is expected to be too large, but may be small for its parameter values: this share of
+/// the time of the analytics executor, up to a maximum.
+const TRIAL_SHARE: f64 = 0.25;
+const TRIAL_BUDGET_MAX: u64 = 16_000;
 
 /// The calls on large values that a query may send to the pool one by one before it moves there as a whole. A few, such
 /// as the `unnest` of a long list of keys, say nothing about the rest of its plan.
@@ -126,7 +132,11 @@ pub(crate) fn tries_core(prepared: &Prepared, plan: &ShortPlan) -> bool {
 
 /// Returns the units of work after which a plan moves to the analytics executor.
 pub(crate) fn budget(plan: &ShortPlan) -> u64 {
-    if is_faster_on_core(plan) { BUDGET_MIN.max((analytics_micros(plan) / UNIT) as u64) } else { TRIAL_BUDGET }
+    let units = analytics_micros(plan) / UNIT;
+    match is_faster_on_core(plan) {
+        true => BUDGET_MIN.max(units as u64),
+        false => TRIAL_BUDGET_MAX.min((TRIAL_SHARE * units) as u64),
+    }
 }
 
 fn is_faster_on_core(plan: &ShortPlan) -> bool {
@@ -147,5 +157,7 @@ fn table_rows(plan: &ShortPlan) -> f64 {
 
 fn analytics_micros(plan: &ShortPlan) -> f64 {
     let start = ANALYTICS_START + ANALYTICS_RELATION * plan.relation_count().saturating_sub(1) as f64;
-    (start + ANALYTICS_ROW * table_rows(plan)).min(ANALYTICS_MAX) + plan.analytics_surcharge()
+    let scan = |rows: u64| rows as f64 * if rows < CACHED_ROWS_MIN { ANALYTICS_UNCACHED_ROW } else { ANALYTICS_ROW };
+    let scans: f64 = plan.statistics().iter().map(|(_, statistics)| scan(statistics.row_count())).sum();
+    (start + scans).min(ANALYTICS_MAX) + plan.analytics_surcharge()
 }

@@ -106,7 +106,10 @@ impl Builder<'_> {
         let (mark, effects, epoch) = (self.mark(), self.effects, self.new_register());
         let (outer_epoch, nodes) = (self.epoch.replace(epoch), std::mem::take(&mut self.subplan_nodes));
         self.filter_limits.subqueries += 1;
+        let walked = self.profile.walked.len();
         let stream = self.query(&subquery.query, &path)?;
+        // A subplan runs only if a row needs it.
+        self.profile.walked.truncate(walked);
         self.filter_limits.subqueries -= 1;
         (self.epoch, self.subplan_nodes) = (outer_epoch, nodes);
         let (depends, output) = (self.outer_registers(mark), stream.output());

@@ -70,7 +70,7 @@ pub(crate) struct Profile {
     pub(crate) has_row_source: bool,
     /// Whether any scan is more than a lookup by unique keys.
     pub(crate) scans_ranges: bool,
-    /// The tables that are scanned completely.
+    /// The tables that every execution is expected to scan completely.
     pub(crate) walked: Vec<SpaceId>,
     pub(crate) micros: f64,
     pub(crate) analytics_surcharge: f64,

@@ -214,6 +214,7 @@ impl Builder<'_> {
             }
             // The buffer outlives the executions of the subplan that declares it.
             let (mark, epoch) = (self.mark(), self.epoch.take());
+            let walked = self.profile.walked.len();
             let stream = match &cte.write {
                 Some(write) => self.write(write, Rows::OnCore)?.0,
                 None if cte.recursive => self.recursive(cte)?,
@@ -222,6 +223,8 @@ impl Builder<'_> {
                 }
             };
             self.epoch = epoch;
+            // The buffer is filled on demand.
+            self.profile.walked.truncate(walked);
             let (width, depends, output) = (cte.query.columns.len(), self.outer_registers(mark), stream.output());
             let (writes, is_read) = (cte.write.is_some(), cte.references > 0);
             self.ctes.push(CtePlan { query: Some((stream.node, output)), width, depends, writes, is_read });
