@@ -50,6 +50,7 @@ impl Builder<'_> {
     /// Builds a write. Its row is that of RETURNING. Also returns the row query, if the core does not find the rows.
     pub(super) fn write(&mut self, statement: &Statement, rows: Rows) -> Planned<(Stream, Option<Query>)> {
         let (aliases, registers) = (self.aliases.len(), self.registers.len());
+        let effects = self.effects;
         let remote = self.remote_target(statement)?;
         match statement {
             Statement::Update(update) => self.changed_tables.push(update.table.oid),
@@ -84,6 +85,7 @@ impl Builder<'_> {
         self.may_nest |= schema.tables.iter().any(|own| own.fires_triggers)
             || self.planner.fetched_targets.is_some()
             || checks.iter().any(|check| check.expr.any(Expr::needs_query));
+        let has_effects: bool = self.effects != effects;
         (self.profile.writes, self.effects) = (true, self.effects + 1);
         let mut explain = Explain::write(statement.writes().filter(|_| merge.is_none()).map(|(_, event)| event), table);
         if conflict.is_some() {
@@ -98,6 +100,14 @@ impl Builder<'_> {
         let policies = self.policy_checks(checks, rel)?;
         let routing = table.is_append_relation().then(|| self.routing(statement, table, (rel, checks)));
         let checks = if routing.is_some() { Vec::new() } else { compile_checks(checks, rel)? };
+        let written = &schema.tables[0];
+        // An inverted index may have thousands of entries for one row.
+        let is_batched: bool = is_plain
+            && returning.is_empty()
+            && (matches!(statement, Statement::Insert(_)) || is_direct && scanned.is_some())
+            && !(has_effects || policies.is_some() || table.has_instead_triggers())
+            && !(written.fires_triggers || written.has_remote_children)
+            && written.shape.inverted.is_empty();
         let plan = WritePlan {
             schema,
             checks,
@@ -107,6 +117,7 @@ impl Builder<'_> {
             is_target_read: !is_plain || !returning.is_empty(),
             scanned,
             is_direct,
+            is_batched,
             actions,
             merge,
             conflict,

@@ -16,7 +16,7 @@ use crate::api::Stop;
 use crate::eval::Source;
 use crate::exec::Context;
 use crate::exec::lock::{check_unchanged, read_in_view};
-use crate::plan::lock_for;
+use crate::plan::{Check, lock_for};
 use crate::request::Answer;
 use crate::scratch::WriteBuffers;
 
@@ -133,6 +133,25 @@ impl Change {
         self.lock_and_refresh(None, writer, buffers)
     }
 
+    /// Locks the row and changes it. Returns `false` if it no longer exists.
+    #[inline]
+    pub(super) fn apply(
+        &self,
+        read_at: Option<Timestamp>,
+        checks: &[Check],
+        writer: &mut Writer<'_>,
+        buffers: &mut WriteBuffers,
+    ) -> Result<bool, Stop> {
+        if !self.lock_and_refresh(read_at, writer, buffers)? {
+            return Ok(false);
+        }
+        match (&self.values, &self.moved_to) {
+            (Some(values), _) => writer.update_row(self.table, values, checks, buffers).map(|()| true),
+            (None, Some(new)) => writer.delete_moved_row(self.table, new, buffers).map(|()| true),
+            (None, None) => writer.delete_row(self.table, buffers).map(|()| true),
+        }
+    }
+
     /// Like [`Self::lock_and_read`], if `buffers.old` may already have the row as of the snapshot `read_at`.
     #[inline]
     fn lock_and_refresh(
@@ -177,16 +196,9 @@ impl RowWriter {
         }
         let read_at: Option<Timestamp> = self.copy_scanned_row(change, cx);
         let is_found = self.step(cx, |plan, writer, buffers| {
-            if !change.lock_and_refresh(read_at, writer, buffers)? {
-                return Ok(false);
-            }
             let checks =
                 if change.origin == Origin::Action { &plan.schema.tables[change.table].checks } else { &plan.checks };
-            match (&change.values, &change.moved_to) {
-                (Some(values), _) => writer.update_row(change.table, values, checks, buffers).map(|()| true),
-                (None, Some(new)) => writer.delete_moved_row(change.table, new, buffers).map(|()| true),
-                (None, None) => writer.delete_row(change.table, buffers).map(|()| true),
-            }
+            change.apply(read_at, checks, writer, buffers)
         })?;
         if !is_found {
             return Ok(false);

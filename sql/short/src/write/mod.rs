@@ -10,7 +10,7 @@
 //! that moves within the scanned index is therefore not visited twice.
 //!
 //! *Steps.* Each row is written in one atomic step. If the step must wait for a lock, a fetch or a function, it is
-//! undone and repeated, and the rows before it remain written.
+//! undone and repeated, and the rows before it remain written. A plain write first tries a [`batch`] of rows in one step.
 //!
 //! *Lock before read.* The single-row fast path locks the row before it reads it, so a writer that waited reads the
 //! newest version. If a scan found the row, locking it detects a concurrent change and restarts the statement.
@@ -21,6 +21,7 @@
 //! *Remote tables* take the same steps on their coordinator, and only the storage of a row differs: see [`remote`].
 
 mod actions;
+mod batch;
 mod change;
 mod conflict;
 mod deferrable_keys;

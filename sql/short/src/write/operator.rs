@@ -7,6 +7,7 @@ use cairn_sql_catalog::trigger::Event;
 use cairn_sql_types::{Datum, SqlError};
 use cairn_txn::LockMode;
 
+use super::batch::Batch;
 use super::change::{Change, Origin};
 use super::conflict::{MemberKey, Outcome, member_key};
 use super::encode_given;
@@ -38,6 +39,8 @@ pub(crate) struct WritePlan {
     pub(crate) scanned: Option<RegisterId>,
     /// Whether each input row is computed directly from the row in `scanned`, which therefore has its key.
     pub(crate) is_direct: bool,
+    /// Whether rows may be read ahead of their writes, unless the statement runs nested ones.
+    pub(crate) is_batched: bool,
     /// The only action, or one for each WHEN clause of MERGE.
     pub(crate) actions: Vec<Action>,
     /// For MERGE, receives the fields of the input's last column: a record with the clause's position and its inputs.
@@ -108,6 +111,8 @@ enum Step {
     /// Firing the BEFORE STATEMENT triggers, from this action on.
     Start(usize),
     Fetch,
+    /// Writing all rows in batches.
+    Batches(Box<Batch>),
     /// Evaluating the values of this action.
     Evaluate(usize),
     /// Finding the partition of a new row.
@@ -189,10 +194,10 @@ impl WritePlan {
         Step::Instead(Box::new(ViewRow { event, old, new, has_fired: false }))
     }
 
-    /// Moves an action's values into `row`, and returns the first step of its insertion.
+    /// Moves an action's values into `row`.
     #[inline]
-    fn begin_insert(&self, action: &Action, values: &mut Vec<Datum>, row: &mut Vec<Datum>) -> Step {
-        let (target, width) = (&self.schema.tables[0], self.schema.tables[0].shape.table.columns.len());
+    pub(super) fn take_new_row(&self, action: &Action, values: &mut Vec<Datum>, row: &mut Vec<Datum>) {
+        let width = self.schema.tables[0].shape.table.columns.len();
         row.clear();
         if action.columns.iter().copied().eq(0..width) {
             std::mem::swap(row, values);
@@ -200,16 +205,22 @@ impl WritePlan {
             row.resize_with(width, || Datum::Null);
             action.columns.iter().zip(values.drain(..)).for_each(|(column, value)| row[*column] = value);
         }
+    }
+
+    /// Moves an action's values into `row`, and returns the first step of its insertion.
+    #[inline]
+    fn begin_insert(&self, action: &Action, values: &mut Vec<Datum>, row: &mut Vec<Datum>) -> Step {
+        self.take_new_row(action, values, row);
         match self.routing {
             Some(_) => Step::Route,
-            None if target.fires_triggers || self.policies.is_some() => Step::BeforeInsert,
+            None if self.schema.tables[0].fires_triggers || self.policies.is_some() => Step::BeforeInsert,
             None => Step::Insert,
         }
     }
 
     /// Makes `change` that of the input row, and moves an action's values into it.
     #[inline]
-    fn begin_change<'c>(
+    pub(super) fn begin_change<'c>(
         &self,
         action: &Action,
         values: &mut Vec<Datum>,
@@ -285,8 +296,12 @@ impl Operator for Write {
                     }
                     None => {
                         writer.input_snapshot = Some(cx.exec.txn.snapshot());
-                        Step::Fetch
+                        if plan.is_batched && !cx.plan.may_nest { Step::Batches(Box::default()) } else { Step::Fetch }
                     }
+                },
+                Step::Batches(batch) => match batch.next(plan, &mut *self.input, &mut self.values[0], writer, cx)? {
+                    true => return Ok(true),
+                    false => break,
                 },
                 Step::Fetch if self.input.next(cx)? => plan.select_action(cx)?.map_or(Step::Fetch, Step::Evaluate),
                 Step::Fetch => match Upsert::take(true, cx) {

@@ -154,6 +154,7 @@ impl RoutingPlan {
             is_target_read: true,
             scanned: None,
             is_direct: false,
+            is_batched: false,
             actions,
             merge: None,
             conflict,

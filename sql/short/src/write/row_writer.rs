@@ -20,10 +20,10 @@ use crate::request::Request;
 use crate::scratch::WriteBuffers;
 
 /// The units of work of one step.
-const STEP_UNITS: u64 = 4;
+pub(super) const STEP_UNITS: u64 = 4;
 
 /// The units of work that a step allows for finding its row, which is cheap compared with writing it.
-const CREDIT_UNITS: u64 = 16;
+pub(super) const CREDIT_UNITS: u64 = 16;
 
 /// Writes rows one step at a time.
 pub(crate) struct RowWriter {
