@@ -37,6 +37,8 @@ mod parameterize;
 pub mod plpgsql;
 pub mod plugin;
 pub mod position;
+#[doc(hidden)]
+pub mod split;
 pub mod stack;
 #[doc(hidden)]
 pub mod subscription;
@@ -85,6 +87,10 @@ pub fn with_escapes(text: &str) -> Result<Cow<'_, str>, SqlError> {
 /// position is 1-based and counts characters.
 pub fn parse(text: &str) -> Result<Vec<ParsedStatement>, SqlError> {
     let located = grammar::parse_statements(text).map_err(|error| position::in_characters(error, text))?;
+    Ok(with_source(text, located))
+}
+
+fn with_source(text: &str, located: Vec<grammar::Located>) -> Vec<ParsedStatement> {
     let source: Arc<str> = Arc::from(text);
     let statement = |located: grammar::Located| ParsedStatement {
         source: source.clone(),
@@ -92,5 +98,5 @@ pub fn parse(text: &str) -> Result<Vec<ParsedStatement>, SqlError> {
         tree: Arc::new(located.statement),
         notices: located.notices,
     };
-    Ok(located.into_iter().map(statement).collect())
+    located.into_iter().map(statement).collect()
 }

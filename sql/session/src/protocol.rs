@@ -18,12 +18,13 @@ use cairn_sql_exec::pipeline::{self, StatementContext};
 use cairn_sql_exec::plan::pool_bind;
 use cairn_sql_exec::plan::prepare::{self, ParameterizedStatement};
 use cairn_sql_exec::plan::prepared::Prepared;
+use cairn_sql_exec::plan::script::Script;
 use cairn_sql_exec::tag::Tag;
 use cairn_sql_exec::transaction::handover::Mobility;
 use cairn_sql_exec::transaction::replay::OnOwnShard;
 use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_exec::transaction::{control, deferred, deferred_triggers, replay};
-use cairn_sql_parser::{parse, with_escapes};
+use cairn_sql_parser::with_escapes;
 use cairn_sql_types::Datum;
 
 use crate::local::{departure, is_copy, reader, reader_policy, statements};
@@ -155,38 +156,42 @@ async fn parse_and_run(backend: &mut Backend, text: &str, client: &mut impl Clie
         return long_messages::long_query(backend, text, client).await;
     }
     let mut done = std::mem::take(&mut backend.session_state.get_mut().movement.statements_done);
-    let statements = parse(text).map_err(|error| if is_on_reader { Failure::Move } else { Failure::from(error) })?;
-    if statements.is_empty() {
+    let mut script =
+        Script::new(backend, text).map_err(|error| if is_on_reader { Failure::Move } else { error.into() })?;
+    if script.count() == 0 {
         client.empty_query();
         return Ok(());
     }
-    let alone = statements.len() == 1;
+    let alone = script.count() == 1;
     let run_rest = async {
-        while let Some(statement) = statements.get(done) {
+        while done < script.count() {
+            let own_text = script.text(done);
             // `simple_query` has looked up the text of a single statement.
             let cached = (!alone && backend.settings.decoded().uses_fast_paths)
-                .then(|| prepare::lookup_simple_query(backend, statement.text()));
-            let ParameterizedStatement { prepared, params } = match cached
-                .flatten()
-                .filter(|it| has_no_positions(&it.prepared))
-            {
-                Some(cached) => cached,
-                None => {
-                    let prepared = match is_copy(backend) {
-                        // The catalog shard reports the error, and audits it.
-                        true => prepare::bind_simple(backend, statement).map_err(|_| Failure::Move)?,
-                        false => {
-                            let prepared = pool_bind::bind_simple_async(backend, statement).await;
-                            prepared.inspect_err(|error| audit::record_unbound(backend, statement.text(), error))?
-                        }
-                    };
-                    if alone || has_no_positions(&prepared) {
-                        prepare::cache_simple_query(backend, if alone { text } else { statement.text() }, &prepared);
+                .then(|| prepare::lookup_simple_query(backend, own_text));
+            let ParameterizedStatement { prepared, params } =
+                match cached.flatten().filter(|it| has_no_positions(&it.prepared)) {
+                    Some(cached) => {
+                        script.record_cached(backend, done);
+                        cached
                     }
-                    ParameterizedStatement { prepared, params: Vec::new() }
-                }
-            };
-            run_simple(backend, statement.text(), prepared, &params, alone, client).await?;
+                    None => {
+                        let statement = script.parsed(done)?;
+                        let prepared = match is_copy(backend) {
+                            // The catalog shard reports the error, and audits it.
+                            true => prepare::bind_simple(backend, statement).map_err(|_| Failure::Move)?,
+                            false => {
+                                let prepared = pool_bind::bind_simple_async(backend, statement).await;
+                                prepared.inspect_err(|error| audit::record_unbound(backend, own_text, error))?
+                            }
+                        };
+                        if alone || has_no_positions(&prepared) {
+                            prepare::cache_simple_query(backend, if alone { text } else { own_text }, &prepared);
+                        }
+                        ParameterizedStatement { prepared, params: Vec::new() }
+                    }
+                };
+            run_simple(backend, own_text, prepared, &params, alone, client).await?;
             departure::pin_after_work(backend);
             done += 1;
         }

@@ -83,6 +83,26 @@ fn multi_statement_query_is_an_implicit_transaction_block() {
 }
 
 #[test]
+fn multi_statement_query_with_cached_plans_keeps_its_errors_and_positions() {
+    let (_server, mut client) = server_with_table();
+    client.ok("create sequence s");
+    let message = |id: i32, last: &str| format!("select nextval('s'); select 'é;' from t where id = {id} ;; {last}");
+    for id in 1..=3 {
+        assert_eq!(client.ok(&message(id, &format!("select {id} + 1"))).value(), (id + 1).to_string());
+    }
+    // No statement runs before a syntax error, although the first two are not parsed again.
+    assert_eq!(client.err(&message(2, "selec 1")), "42601");
+    assert_eq!(client.ok("select currval('s')").value(), "3");
+    let text = message(2, "select missing");
+    let position = text.chars().count() - "missing".len() + 1;
+    assert_eq!(client.query(&text).unwrap_err().position as usize, position);
+    // A statement that has parsed before is bound again, and then reports its own position.
+    client.ok("alter table t rename id to other");
+    let position = text.chars().position(|letter| letter == '=').unwrap() - "id ".len() + 1;
+    assert_eq!(client.query(&text).unwrap_err().position as usize, position);
+}
+
+#[test]
 fn status_follows_the_transaction() {
     let (_server, mut client) = server_with_table();
     client.ok("begin");

@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 use cairn_sql_catalog::shared::Shared;
 use cairn_sql_types::TypeId;
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::plan::prepared::Prepared;
 
@@ -57,6 +57,8 @@ struct Entry {
 pub struct PlanCache {
     entries: FxHashMap<PlanKey, Entry>,
     clock: u64,
+    /// Texts that are known to be one valid statement. See [`super::script`].
+    parsed: FxHashSet<String>,
     /// The committed roles at the last call of [`Self::roles_stamp`], and their hash.
     roles: Option<(Arc<Shared>, u64)>,
 }
@@ -113,6 +115,17 @@ impl PlanCache {
         }
         self.clock += 1;
         self.entries.insert(key, Entry { prepared, used: self.clock });
+    }
+
+    pub(crate) fn has_parsed(&self, text: &str) -> bool {
+        self.parsed.contains(text)
+    }
+
+    pub(crate) fn record_parsed(&mut self, text: String) {
+        if self.parsed.len() >= ENTRIES_MAX {
+            self.parsed.clear();
+        }
+        self.parsed.insert(text);
     }
 
     fn evict_older_half(&mut self) {

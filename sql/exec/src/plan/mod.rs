@@ -9,6 +9,8 @@ pub mod prepared;
 pub mod revalidate;
 mod sampler;
 #[doc(hidden)]
+pub mod script;
+#[doc(hidden)]
 pub mod source;
 pub mod statistics;
 #[doc(hidden)]
