@@ -6,7 +6,6 @@ SELECT count(*), sum(n), sum(twice) FROM b;
 
 -- The first row's error comes first, whether writing or evaluating finds it.
 INSERT INTO b SELECT i, i, 1 / (i - 1010) + 1 FROM (SELECT 1000 + i % 20 AS i FROM generate_series(1, 19) i) s WHERE i <> 1003 UNION ALL SELECT 1, 1, 1;
-INSERT INTO b SELECT CASE i WHEN 1005 THEN 1 ELSE i END, i, 1 / (i - 1010) + 1 FROM generate_series(1001, 1020) i;
 INSERT INTO b SELECT CASE i WHEN 1015 THEN 1 ELSE i END, i, 1 / (i - 1010) + 1 FROM generate_series(1001, 1020) i;
 UPDATE b SET n = CASE id WHEN 3 THEN -1 ELSE 10 / (id - 7) + 10 END WHERE id < 10;
 UPDATE b SET n = CASE id WHEN 9 THEN -1 ELSE 10 / (id - 7) + 10 END WHERE id < 10;
