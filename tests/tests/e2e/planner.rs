@@ -527,3 +527,21 @@ fn a_subquery_of_a_write_has_a_fallback() {
         assert!(answer == ids && read < 3_000, "{write}: {answer} after {read} rows");
     }
 }
+
+/// The analytics executor would test every pair of tickets in a city.
+#[test]
+fn a_search_for_duplicates_stays_on_the_short_executor() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    create_tickets(&mut client, "memtx");
+    client.ok("insert into ticket (id, city) select i, i % 14 from generate_series(10001, 30000) i");
+    client.ok("analyze");
+    for (test, count) in [("exists", "30000"), ("not exists", "0")] {
+        let query = format!(
+            "select count(*) from ticket a where {test} (select from ticket b where b.city = a.city and b.id <> a.id)"
+        );
+        let plan = client.ok(&format!("explain analyze {query}")).text();
+        assert!(plan.contains("Executor: short"), "{plan}");
+        assert_eq!(client.ok(&query).text(), count);
+    }
+}

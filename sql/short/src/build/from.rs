@@ -55,7 +55,7 @@ impl Builder<'_> {
                 Some(join) => self.semi_join_step(join, step)?,
                 None => self.step(from, step, may_stop)?,
             };
-            if at > 0 && cost.rows <= MAY_BE_EMPTY_ROWS {
+            if at > 0 && cost.rows <= MAY_BE_EMPTY_ROWS || !path.gate.is_empty() {
                 self.profile.walked.truncate(walked);
             }
             if let Some(gate) = gate {
@@ -107,7 +107,7 @@ impl Builder<'_> {
         let stream = self.step(std::slice::from_ref(&join.from), step, false)?;
         self.filter_limits.subqueries -= 1;
         self.epoch = epoch;
-        Ok(stream)
+        Ok(self.with_first_match_credit(stream, step))
     }
 
     fn step(&mut self, from: &[FromItem], step: &Step, may_stop: bool) -> Planned<Stream> {

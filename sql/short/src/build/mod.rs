@@ -74,7 +74,7 @@ pub(crate) struct Profile {
     pub(crate) walked: Vec<SpaceId>,
     pub(crate) micros: f64,
     pub(crate) analytics_surcharge: f64,
-    /// Whether it joins by an index where the analytics executor would take longer to test all pairs of rows.
+    /// Whether it has a join for which the analytics executor would take longer to test all pairs of rows.
     pub(crate) has_range_join: bool,
 }
 

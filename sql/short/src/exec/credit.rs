@@ -36,6 +36,10 @@ impl Operator for Credit {
         self.input.set_bound(rows);
     }
 
+    fn is_empty(&self) -> bool {
+        self.input.is_empty()
+    }
+
     fn skip(&mut self, rows: &mut u64, cx: &mut Context<'_, '_>) -> Result<(), Stop> {
         self.input.skip(rows, cx)
     }

@@ -16,6 +16,7 @@ use super::cte::CteUse;
 use super::from::Item;
 use super::input::{HashKey, Input, Source, filtered, in_test_order};
 use super::join_order::{Goal, ItemSet, JoinPath, JoinSearch};
+use super::range_join::semi_join_micros;
 use super::semi_join::SemiJoin;
 use super::{Planned, is_repeatable};
 
@@ -55,6 +56,8 @@ pub(crate) struct Step {
     pub(crate) gate: Conjuncts,
     /// The cost for one outer row.
     pub(crate) cost: Cost,
+    /// The time of the analytics executor for one outer row, if it would test many more pairs of rows.
+    pub(crate) analytics_micros: Option<f64>,
     /// The number of leading keys of the requested order by which it returns its rows.
     pub(super) sorted: usize,
 }
@@ -73,7 +76,17 @@ pub(crate) enum StepKind {
 impl Step {
     fn direct(input: Rc<Input>) -> Self {
         let (cost, sorted, kind) = (input.cost, input.sorted, StepKind::Inner);
-        Self { input, buffer: None, switch: None, kind, semi_join: None, gate: Vec::new(), cost, sorted }
+        Self {
+            input,
+            buffer: None,
+            switch: None,
+            kind,
+            semi_join: None,
+            gate: Vec::new(),
+            cost,
+            analytics_micros: None,
+            sorted,
+        }
     }
 
     /// Returns whether its rows are looked up in a hash table from the start.
@@ -214,7 +227,11 @@ impl JoinSearch<'_, '_> {
         }
         let (kind, rows) = if join.is_anti { (StepKind::Anti, 1.0 - matching) } else { (StepKind::Semi, matching) };
         let (gate, cost) = (in_test_order(&join.gate), Cost { rows, ..step.cost });
-        Ok(Step { kind, semi_join: Some(join.clone()), gate, cost, ..step })
+        let is_key = |link: &&Rc<Conjunct>| HashKey::of(link, &self.items[at].provides).is_some();
+        let keys: Conjuncts = join.links.iter().filter(is_key).cloned().collect();
+        let has_residual = keys.len() < join.links.len();
+        let analytics_micros = if has_residual { semi_join_micros(self.input(at, &keys)?.cost.rows) } else { None };
+        Ok(Step { kind, semi_join: Some(join.clone()), gate, cost, analytics_micros, ..step })
     }
 
     /// Chooses between two steps for an item, or leaves the choice to the execution.

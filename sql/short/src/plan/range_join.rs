@@ -1,5 +1,6 @@
 //! What a join by an index costs in the analytics executor. That joins only by equalities, and tests all other
-//! conditions on every pair of rows, so a range of keys that depends on an outer row can make it quadratic.
+//! conditions on every pair of rows, so a range of keys that depends on an outer row can make it quadratic. So can a
+//! semi-join with such a condition, because it does not stop at the first match.
 
 use std::rc::Rc;
 
@@ -15,6 +16,15 @@ const PAIR: f64 = 0.01;
 
 /// With fewer pairs for each outer row, the analytics executor is about as fast as an index.
 const PAIRS_MIN: f64 = 1_000.0;
+
+/// With fewer rows for each key, testing all of them takes about as long as the first match does on the core.
+const EQUAL_KEYS_MIN: f64 = 100.0;
+
+/// Returns the microseconds that the analytics executor needs for each outer row of a semi-join or anti-join that has a
+/// condition besides its keys, if so many rows have the same keys that this matters.
+pub(super) fn semi_join_micros(rows_per_key: f64) -> Option<f64> {
+    (rows_per_key >= EQUAL_KEYS_MIN).then_some(rows_per_key * PAIR)
+}
 
 impl Planner<'_> {
     /// Returns the microseconds that the analytics executor would need for each execution of an input, if the input
