@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cairn_baked::Writer;
-use cairn_engine_api::{Direction, EngineError, KeyRange, SpaceId, Timestamp};
+use cairn_engine_api::{EngineError, SpaceId, Timestamp};
 use cairn_sql_session::Core;
+use cairn_sql_session::baked_rows::BakedRows;
 use cairn_sql_types::row::RowLayout;
 use cairn_txn::{Engines, Shard};
 
@@ -64,8 +65,8 @@ impl Handle {
         };
         let mut writer = Writer::new(output)?;
         for (space, layout) in spaces {
-            let mut entries = engine(space)?.scan(space, KeyRange::ALL, at, Direction::Forward)?;
-            writer.add_space(space, layout.map(|layout| layout.widths()).as_deref(), &mut *entries, &mut count)?;
+            let mut entries = BakedRows::open(&**engine(space)?, (space, layout.as_deref()), at)?;
+            writer.add_space(space, entries.widths().as_deref(), &mut entries, &mut count)?;
         }
         writer.finish()?;
         Ok(())

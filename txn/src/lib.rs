@@ -125,6 +125,8 @@ mod writeset;
 
 // Re-exported so that callers need not depend on the engine API themselves.
 pub use cairn_base::{EngineCode, LogIndex, SpaceId, Timestamp};
+#[doc(hidden)]
+pub use cairn_engine_api::Cursor;
 pub use cairn_engine_api::{Direction, Engine, EngineError, EngineStats, Entry, KeyRange, Persisted, SpaceOptions};
 
 pub use blocks::Blocks;

@@ -9,9 +9,10 @@ use std::time::Duration;
 use cairn_baked::{BakedFile, Writer};
 use cairn_base::seam::{Clock, Disk, OsRng, Rng, SystemClock};
 use cairn_base::{EngineCode, LogIndex};
-use cairn_engine_api::{Direction, Engine, EngineError, KeyRange};
+use cairn_engine_api::{Engine, EngineError};
 use cairn_memtx::{MEMTX_CODE, Memtx, MemtxConfig};
 use cairn_sql_inline::Analytics;
+use cairn_sql_session::baked_rows::BakedRows;
 use cairn_sql_session::{Core, CoreConfig, EngineEntry, HISTORY_SETTINGS, history_settings, to_postgres_micros};
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_sql_wire::{Auth, CancelRegistry, ListenerContext};
@@ -108,8 +109,8 @@ impl Database {
             let mut writer = Writer::new(&mut file)?;
             for (space, layout) in core.spaces() {
                 let engine = engines.get(space.engine()).ok_or(EngineError::NoSuchSpace(space))?;
-                let mut rows = engine.scan(space, KeyRange::ALL, at, Direction::Forward)?;
-                writer.add_space(space, layout.map(|layout| layout.widths()).as_deref(), &mut *rows, &mut || {})?;
+                let mut rows = BakedRows::open(&**engine, (space, layout.as_deref()), at)?;
+                writer.add_space(space, rows.widths().as_deref(), &mut rows, &mut || {})?;
             }
             writer.finish().map(drop)
         };

@@ -247,7 +247,7 @@ await test("a full quota refuses commits and keeps the database readable", async
       window.db = await window.Db.open("opfs://quota");
     });
   await reopen();
-  await run(page, "CREATE TABLE t (body text)");
+  await run(page, "CREATE TABLE t (body text STORAGE EXTERNAL)");
   const insert = "INSERT INTO t SELECT repeat('x', 1000) FROM generate_series(1, 300)";
   assert.match(await run(page, "INSERT INTO t VALUES (repeat('x', 20000000))"), /^53100 /);
   let [commits, outcome] = [0, ""];

@@ -52,7 +52,7 @@ await test("a failure of any write during a checkpoint loses nothing", async (co
   });
   for (let round = 0, hasFailed = true; hasFailed; round++) {
     const db = await Db.open("faults");
-    await db.exec("CREATE TABLE IF NOT EXISTS t (body text)");
+    await db.exec("CREATE TABLE IF NOT EXISTS t (body text STORAGE EXTERNAL)");
     assert.equal(await value(db, "SELECT count(*) FROM t"), round);
     await db.exec("INSERT INTO t VALUES (repeat('x', 20000))");
     left = round;
@@ -112,6 +112,7 @@ await test("running out of memory loses no commit and commits no half transactio
   for (const sql of ["DELETE FROM v", "DELETE FROM v", "COMMIT"]) await fails(inBlock.exec(sql), "53200");
   for (const session of [db, idle, configured, inBlock]) assert.equal(await value(session, JOINED), 100);
   let rows = 100;
+  await db.exec("ALTER TABLE v ALTER note SET STORAGE EXTERNAL");
   const fill = async () => {
     for (; ; rows++) await db.exec("INSERT INTO v (note) VALUES (repeat('x', 200000))");
   };

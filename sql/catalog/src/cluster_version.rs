@@ -57,6 +57,7 @@ features! {
     11 COMPOSITE_ARRAY_KEYS "keys on arrays of composite types, and tsm_system_rows"
     11 CQL_TIMESTAMPS "write timestamps in CQL tables"
     11 LINGUISTIC_ORDER "default collations and collated range partitions"
+    12 LONG_VALUES "long values outside their rows"
 }
 
 #[derive(Serialize, Deserialize)]

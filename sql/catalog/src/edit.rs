@@ -106,6 +106,7 @@ impl Moved {
             let space = self.new_space(index.space);
             Arc::make_mut(index).space = space;
         }
+        table.set_value_space(table.value_space().map(|space| self.new_space(space)));
         table
     }
 }
@@ -227,6 +228,10 @@ impl<'a> Edit<'a> {
     }
 
     fn put_definition(&mut self, table: Table) -> Result<Arc<Table>, CatalogError> {
+        debug_assert!(
+            self.catalog.table(table.oid).is_none_or(|old| table.keeps_values_of(old)),
+            "rows that stay in their space keep their long values"
+        );
         let had_parent = self.catalog.table(table.oid).is_some_and(|old| old.partition_of().is_some());
         self.touch_ancestors(&table, !had_parent)?;
         self.store_table(&table)?;

@@ -84,6 +84,7 @@ pub mod late_commits;
 pub mod leased;
 pub mod load;
 mod lock_dependencies;
+mod long_values;
 pub mod name_list;
 pub mod notes;
 #[doc(hidden)]

@@ -42,6 +42,12 @@ pub fn keys_of<'c>(catalog: &'c Catalog, table: &Table) -> Option<(&'c Arc<Table
     Some((keys_in(catalog, table.schema)?, link))
 }
 
+/// Returns whether a table stores the keys or the members of a keyspace.
+#[doc(hidden)]
+pub fn is_keyspace_table(catalog: &Catalog, table: &Table) -> bool {
+    &*table.name == "keys" && keys_in(catalog, table.schema).is_some() || keys_of(catalog, table).is_some()
+}
+
 /// Returns whether a view shows the members of keys.
 pub fn is_member_view(catalog: &Catalog, view: &View) -> bool {
     (&*view.name == "members" || MEMBER_RELATIONS.contains(&&*view.name)) && keys_in(catalog, view.schema).is_some()

@@ -199,9 +199,9 @@ impl Table {
         self.indexes.iter().find(|index| index.oid == oid)
     }
 
-    /// Returns the spaces of the table and its indexes.
+    /// Returns the spaces of the table's rows, its indexes and its long values.
     pub fn spaces(&self) -> impl Iterator<Item = SpaceId> + '_ {
-        std::iter::once(self.space).chain(self.indexes.iter().map(|index| index.space))
+        std::iter::once(self.space).chain(self.indexes.iter().map(|index| index.space)).chain(self.value_space())
     }
 }
 

@@ -367,6 +367,7 @@ fn with_new_spaces(edit: &mut Edit<'_>, mut table: Table, copied: &mut TemplateC
         own.space = moved(own.space)?;
         *index = own.into();
     }
+    table.set_value_space(table.value_space().map(moved).transpose()?);
     Ok(table)
 }
 

@@ -147,6 +147,8 @@ pub(crate) struct StoredTable {
     columns: Vec<StoredColumn>,
     space: u32,
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    value_space: Option<u32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     primary_key: Option<StoredKey>,
     indexes: Vec<StoredIndex>,
     checks: Vec<StoredCheck>,
@@ -453,6 +455,7 @@ impl StoredTable {
             name: table.name.to_string(),
             columns: table.columns.iter().map(StoredColumn::of).collect::<Result<_, _>>()?,
             space: table.space.0,
+            value_space: table.value_space().map(|space| space.0),
             primary_key: match &table.key {
                 TableKey::RowId => None,
                 TableKey::Primary { oid, name, columns } => {
@@ -500,11 +503,13 @@ impl StoredTable {
             not_valid: stored.not_valid,
             no_inherit: stored.no_inherit,
         };
+        let mut layout = Table::layout_of(&columns);
+        Arc::make_mut(&mut layout).set_value_space(self.value_space.map(SpaceId));
         Ok(Table {
             oid: Oid(self.oid),
             schema: Oid(self.schema),
             name: self.name.into(),
-            layout: Table::layout_of(&columns),
+            layout,
             columns,
             space: SpaceId(self.space),
             key: match self.primary_key {

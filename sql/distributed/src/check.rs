@@ -16,6 +16,7 @@ use cairn_sql_exec::failure::Failure;
 use cairn_sql_router::sharding::{distribution_columns, expand_row, quoted_column_list};
 use cairn_sql_short::ddl::Step;
 use cairn_sql_short::ddl::verify::{EntryCounts, IndexVerification};
+use cairn_sql_short::ddl::verify_values::ValueCounts;
 use cairn_sql_short::distributed::UniqueKey;
 use cairn_sql_types::io::output_string;
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
@@ -150,6 +151,14 @@ impl Check<'_> {
         }
         let detail = format!("rows of \"{}\" are not stored under their primary key", table.name);
         self.report("wrong_key", None, verification.wrong_keys(), &detail);
+        let ValueCounts { entries: EntryCounts { expected, found, stored }, damaged } = verification.values();
+        for (finding, count, state) in [
+            ("missing_value", expected - found, "are missing"),
+            ("damaged_value", damaged, "differ from the digests in their rows"),
+            ("orphaned_value", stored - found, "belong to no row"),
+        ] {
+            self.report(finding, None, count, &format!("long values of \"{}\" {state}", table.name));
+        }
         for (index, counts) in verification.indexes() {
             self.report_index(&format!("index \"{}\"", index.name), *counts);
         }

@@ -9,6 +9,7 @@ use cairn_sql_types::kernel::{Body, Function, Volatility};
 use cairn_sql_types::members::Members;
 
 use crate::code::{Callee, Code, Subscript};
+use crate::extraction::{self, EXTRACTION};
 use crate::hashed::HashedIn;
 
 /// Limit on membership tests that are hashed inside each other's operands. Each level compiles its operands twice,
@@ -202,11 +203,27 @@ impl Compiler<'_> {
     fn call(&mut self, function: &'static Function, args: &[Expr]) -> Compiled {
         let codes = self.all(args)?;
         let strict = function.strict;
-        Ok(match (callee(function, args)?, <Box<[Code; 2]>>::try_from(codes)) {
+        let code = match (callee(function, args)?, <Box<[Code; 2]>>::try_from(codes)) {
             (Callee::Scalar(kernel), Ok(args)) => Code::Binary { kernel, strict, args },
             (callee, Ok(args)) => Code::Call { callee, strict, args },
             (callee, Err(args)) => Code::Call { callee, strict, args },
-        })
+        };
+        match extraction::operands(function, args) {
+            Some(operands) => self.extraction(code, function, &operands),
+            None => Ok(code),
+        }
+    }
+
+    /// Wraps the code of a chain of `jsonb` operators, if the executor may have its column in stored form.
+    #[inline(never)]
+    fn extraction(&mut self, code: Code, function: &Function, operands: &[&Expr]) -> Compiled {
+        let mut args = self.all(operands.iter().copied())?.into_vec();
+        if !matches!(args[0], Code::TextColumn { .. }) {
+            return Ok(code);
+        }
+        args.insert(1, Code::Const(cairn_sql_types::Datum::Oid(function.oid)));
+        args.insert(0, code);
+        Ok(Code::Call { callee: Callee::Host(&EXTRACTION), strict: false, args: args.into() })
     }
 
     fn subscript(&mut self, subscript: &TreeSubscript) -> Result<Subscript, Unsupported> {

@@ -26,6 +26,18 @@ pub trait RowSource {
     fn partition_row(&self) -> Option<(u32, &[u8])> {
         None
     }
+
+    /// Returns the stored text of a `jsonb` column and its offsets, if they can be read in place.
+    #[doc(hidden)]
+    fn document(&self, _column: usize) -> Option<(&[u8], &[u8])> {
+        None
+    }
+
+    /// Returns whether a column has a long value, which is not NULL even if it has not been fetched.
+    #[doc(hidden)]
+    fn has_long_value(&self, _column: usize) -> bool {
+        false
+    }
 }
 
 impl RowSource for &[Datum] {

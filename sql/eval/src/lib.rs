@@ -23,13 +23,14 @@
 //!
 //! # Reading order
 //!
-//! `code` (the compiled form), `compile`, `frame` (the inputs of an evaluation), `run` (evaluation), `call_log`, `series`, `hashed` (hashed
+//! `code` (the compiled form), `compile`, `frame` (the inputs of an evaluation), `run` (evaluation), `call_log`, `series`, `extraction` (jsonb), `hashed` (hashed
 //! IN lists), [`window`] (window functions over a sorted partition), [`routine`] (the PL/pgSQL interpreter),
 //! `row_filter` (the conditions of a scan that validation tests).
 
 mod call_log;
 mod code;
 mod compile;
+mod extraction;
 mod frame;
 mod hashed;
 pub mod routine;

@@ -12,6 +12,7 @@ use cairn_sql_types::{Array, Datum, SqlError, SqlState, TypeId, footprint, guard
 use smallvec::SmallVec;
 
 use crate::code::{Callee, Code, Subscript};
+use crate::extraction::{self, EXTRACTION};
 use crate::frame::{Frame, RowSource, SubqueryResult};
 
 type Evaluated = Result<Datum, SqlError>;
@@ -48,11 +49,20 @@ impl Code {
                 Ok(row.map_or(Datum::Null, |(_, key)| Datum::Bytea(key.into())))
             }
             Code::GroupValue(index) => frame.group.get(*index).cloned().ok_or_else(|| out_of_scope("group value")),
+            Code::Call { callee: Callee::Host(function), args, .. }
+                if std::ptr::eq(*function, &raw const EXTRACTION) =>
+            {
+                extraction::eval(args, frame)
+            }
             Code::Call { callee, strict, args } => call(callee, *strict, args, frame),
             Code::And(args) => Ok(to_datum(and(args, frame)?)),
             Code::Or(args) => Ok(to_datum(or(args, frame)?)),
             Code::Not(arg) => Ok(to_datum(truth(&arg.eval(frame)?).map(|value| !value))),
-            Code::IsNull { arg, negated } => Ok(Datum::Bool(is_null(&arg.eval(frame)?, *negated))),
+            Code::IsNull { arg, negated } => match arg.eval(frame) {
+                Ok(value) => Ok(Datum::Bool(is_null(&value, *negated))),
+                Err(_) if is_long_column(arg, frame) => Ok(Datum::Bool(*negated)),
+                Err(error) => Err(error),
+            },
             Code::IsBool { arg, value, negated } => Ok(Datum::Bool((truth(&arg.eval(frame)?) == *value) != *negated)),
             Code::Distinct { equal, args, negated } => {
                 Ok(Datum::Bool(not_distinct(equal, &[args[0].eval(frame)?, args[1].eval(frame)?], frame)? == *negated))
@@ -321,6 +331,13 @@ fn is_null(value: &Datum, negated: bool) -> bool {
         Datum::Record(fields) => fields.iter().all(|field| field.is_null() != negated),
         value => value.is_null() != negated,
     }
+}
+
+/// Returns whether the code is a column with a long value. It cannot be read before the executor has fetched it.
+#[cold]
+fn is_long_column<R: RowSource>(code: &Code, frame: &Frame<'_, R>) -> bool {
+    let (Code::Column { source, column } | Code::TextColumn { source, column }) = *code else { return false };
+    frame.sources[usize::from(source)].has_long_value(usize::from(column))
 }
 
 fn not_distinct<R: RowSource>(equal: &Callee, pair: &[Datum; 2], frame: &Frame<'_, R>) -> Result<bool, SqlError> {

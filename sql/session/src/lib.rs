@@ -26,6 +26,8 @@ extern crate cairn_sql_inline as cairn_sql_analytics;
 
 mod audit;
 mod backup;
+#[doc(hidden)]
+pub mod baked_rows;
 mod check;
 mod compat;
 mod core;

@@ -24,6 +24,7 @@ use crate::api::Stop;
 use crate::catalog_context;
 use crate::ddl::DataContext;
 use crate::eval::{Code, Frame, Source, compile};
+use crate::long_values;
 
 /// The largest entry buffer that a session retains.
 const KEEP_BYTES: usize = 64 << 10;
@@ -127,8 +128,13 @@ impl CapturedTable {
 
     /// Returns whether consumers need the old row to find the one to change.
     fn needs_old_row(&self, old: &[u8], new: Option<&[u8]>) -> bool {
-        let differs =
-            |at: &usize| new.is_none_or(|new| !matches!(self.table.layout.same_bytes(old, new, *at), Ok(true)));
+        let layout = &self.table.layout;
+        let differs = |at: &usize| {
+            new.is_none_or(|new| match layout.reference(old, *at) {
+                Some(_) => layout.document(old, *at).map(|own| own.0) != layout.document(new, *at).map(|own| own.0),
+                None => !matches!(layout.same_bytes(old, new, *at), Ok(true)),
+            })
+        };
         self.has_full_identity || self.key.iter().any(differs)
     }
 
@@ -160,6 +166,9 @@ fn compile_filter(catalog: &Catalog, table: &Arc<Table>, text: &str) -> Result<C
     compile(&bound.expr, Some(rel)).map_err(|reason| SqlError::unsupported(reason.0))
 }
 
+/// A row's key and the row.
+type KeyAndRow<'a> = (&'a [u8], &'a [u8]);
+
 /// The transaction whose changes are captured.
 pub struct Capture<'a> {
     /// The shard that runs it.
@@ -184,8 +193,8 @@ impl Capture<'_> {
         mut self,
         cache: &mut CaptureCache,
         table: &Arc<Table>,
-        old: Option<&[u8]>,
-        new: Option<&[u8]>,
+        old: Option<KeyAndRow<'_>>,
+        new: Option<KeyAndRow<'_>>,
     ) -> Result<(), Stop> {
         match self.scope() {
             None if self.catalog.publications().is_empty() && !ChangeCapture::of(self.shard).is_distributed.get() => {
@@ -202,7 +211,7 @@ impl Capture<'_> {
         cache: &mut CaptureCache,
         scope: Option<CaptureScope>,
         table: &Arc<Table>,
-        [old, new]: [Option<&[u8]>; 2],
+        [old, new]: [Option<KeyAndRow<'_>>; 2],
     ) -> Result<(), Stop> {
         use std::collections::hash_map::Entry::{Occupied, Vacant};
         if std::mem::replace(&mut cache.version, self.catalog.version) != self.catalog.version {
@@ -222,6 +231,16 @@ impl Capture<'_> {
         if !captured.is_in(scope) {
             return Ok(());
         }
+        // The change log has whole values. Of the old row, it may need only the replica identity.
+        let (reader, is_whole) = ((self.shard, &*self.txn), captured.has_full_identity);
+        let is_read = |at| captured.key.contains(&at) || captured.filters.iter().any(|own| long_values::reads(own, at));
+        let new = new.map(|new| long_values::whole(reader, table, new)).transpose()?;
+        let old = match old {
+            Some(old) if is_whole => Some(long_values::whole(reader, table, old)?),
+            Some(old) => Some(long_values::fetched(reader, &table.layout, old, &is_read)?),
+            None => None,
+        };
+        let (old, new) = (old.as_deref(), new.as_deref());
         let mut verdicts = Vec::new();
         for filter in &captured.filters {
             verdicts.push(captured.verdict(filter, [old, new], self.context)?);
@@ -273,7 +292,7 @@ impl Capture<'_> {
 }
 
 /// Captures a row that DDL has inserted.
-pub fn capture_insert(data: &mut DataContext<'_>, table: &Arc<Table>, row: &[u8]) -> Result<(), Stop> {
+pub fn capture_insert(data: &mut DataContext<'_>, table: &Arc<Table>, row: KeyAndRow<'_>) -> Result<(), Stop> {
     let capture = Capture { shard: data.shard, txn: data.txn, catalog: data.catalog, context: data.eval };
     capture.row(&mut data.scratch.write.capture, table, None, Some(row))
 }

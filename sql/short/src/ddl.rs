@@ -17,8 +17,10 @@ use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::cumulative::RelationCounter;
 use cairn_sql_catalog::history::drop_or_retire;
 use cairn_sql_catalog::schema::{Check, Column, ForeignKey, Index, Table};
+use cairn_sql_eval::RowSource;
 use cairn_sql_types::error_cause::ViolationKind;
 use cairn_sql_types::kernel::EvalContext;
+use cairn_sql_types::row::RowLayout;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::{Direction, KeyRange, Shard, Txn};
 
@@ -26,6 +28,7 @@ use crate::api::Stop;
 use crate::constant;
 use crate::eval::{Frame, Source, compile};
 use crate::inverted::InvertedIndex;
+use crate::long_values::{self, ALL, Wanted, fetched};
 use crate::partition::{PartitionConstraint, key_space, partition_space};
 use crate::plan::{NotShort, PlanOptions, Planner, is_volatile};
 use crate::row_ids::{self, RowIds};
@@ -44,6 +47,8 @@ pub mod row_changes;
 mod task;
 #[doc(hidden)]
 pub mod verify;
+#[doc(hidden)]
+pub mod verify_values;
 
 use batch::Batch;
 pub use rewrite::NewValues;
@@ -137,36 +142,62 @@ impl DataContext<'_> {
         ErrorContext { catalog: self.catalog, context: self.eval }
     }
 
-    /// Calls `f` with the key and row of the next batch. The batch is copied first, because the transaction cannot
-    /// write while a cursor is open.
-    fn each_row(&mut self, space: SpaceId, place: &mut ScanPosition, f: &mut RowFn<'_>) -> Result<Step, Stop> {
-        let mut batch = Batch::default();
-        {
-            let mut cursor = self.shard.scan(self.txn, space, place.rest(), Direction::Forward)?;
-            while !batch.is_full(BATCH_ROWS) {
-                let Some(entry) = cursor.next()? else { break };
-                batch.push(entry.key, entry.value);
+    /// Copies the next rows, and returns whether more may follow.
+    fn read_batch(&self, rows: Rows<'_>, place: &ScanPosition, rows_max: usize) -> Result<(Batch, Step), Stop> {
+        let (mut batch, Rows { space, values }) = (Batch::default(), rows);
+        let mut cursor = self.shard.scan(self.txn, space, place.rest(), Direction::Forward)?;
+        let mut copy_next = |batch: &mut Batch| -> Result<bool, Stop> {
+            let Some(entry) = cursor.next()? else { return Ok(false) };
+            let row = match values {
+                Some((layout, wanted)) => fetched((self.shard, self.txn), layout, (entry.key, entry.value), wanted)?,
+                None => entry.value.into(),
+            };
+            batch.push(entry.key, &row);
+            Ok(true)
+        };
+        while !batch.is_full(rows_max) {
+            match copy_next(&mut batch) {
+                Ok(true) => {}
+                Ok(false) => return Ok((batch, Step::Done)),
+                Err(stop) if batch.len() == 0 => return Err(stop),
+                // The next call meets the stop again.
+                Err(_) => break,
             }
         }
+        Ok((batch, Step::More))
+    }
+
+    /// Writes a row into a space that no other transaction writes. `old` is its version with the same key and values.
+    fn put_row(&mut self, shape: &TableShape, key: &[u8], row: &[u8], old: Option<&[u8]>) -> Result<(), Stop> {
+        let old = old.map(|old| (key, old));
+        let stored = long_values::store((self.shard, self.txn, self.eval), shape, (key, row), old)?;
+        Ok(self.shard.put_covered(self.txn, shape.table.space, key, &stored)?)
+    }
+
+    /// Calls `f` with the key and row of the next batch. The batch is copied first, because the transaction cannot
+    /// write while a cursor is open.
+    fn each_row(&mut self, rows: Rows<'_>, place: &mut ScanPosition, f: &mut RowFn<'_>) -> Result<Step, Stop> {
+        let (batch, step) = self.read_batch(rows, place, BATCH_ROWS)?;
         let end = Instant::now() + STEP;
         for (rows, (key, row)) in (1..).zip(batch.iter()) {
             f(self, key, row)?;
             let is_last = rows == batch.len();
-            if (is_last && batch.is_full(BATCH_ROWS)) || (!is_last && Instant::now() >= end) {
+            if (is_last && step == Step::More) || (!is_last && Instant::now() >= end) {
                 return Ok(place.advance(Some(key.to_vec()), rows));
             }
         }
         Ok(place.advance(None, batch.len()))
     }
 
-    /// Calls `f` for the next batch of rows, without copying them. `f` cannot write.
+    /// Calls `f` for the next batch of rows, without copying them. `f` cannot write. If it lacks a long value, it is called
+    /// again with all of them.
     fn check_each(
         &self,
         table: &Table,
         place: &mut ScanPosition,
         f: &mut dyn FnMut(&Source<'_>) -> Result<(), Stop>,
     ) -> Result<Step, Stop> {
-        let mut last = None;
+        let (mut last, mut previous) = (None, Vec::new());
         let mut rows = 0;
         {
             let mut cursor = self.shard.scan(self.txn, table.space, place.rest(), Direction::Forward)?;
@@ -174,14 +205,48 @@ impl DataContext<'_> {
             while last.is_none()
                 && let Some(entry) = cursor.next()?
             {
-                f(&Source::Row { layout: &table.layout, key: entry.key, row: entry.value })?;
-                rows += 1;
-                if rows == BATCH_ROWS || Instant::now() >= end {
-                    last = Some(entry.key.to_vec());
+                let (layout, key, row) = (&*table.layout, entry.key, entry.value);
+                let mut ends_step = false;
+                match f(&Source::Row { layout, key, row }) {
+                    Err(Stop::Error(error)) if long_values::may_lack_value(&error) => {
+                        // A fetch that stops repeats the step, so the step ends before such a row.
+                        match fetched((self.shard, self.txn), layout, (key, row), ALL) {
+                            Err(_) if !previous.is_empty() => ends_step = true,
+                            row => f(&Source::Row { layout, key, row: &row? })?,
+                        }
+                    }
+                    checked => checked?,
+                }
+                if !ends_step {
+                    previous.clear();
+                    previous.extend_from_slice(key);
+                    rows += 1;
+                }
+                if ends_step || rows == BATCH_ROWS || Instant::now() >= end {
+                    last = Some(std::mem::take(&mut previous));
                 }
             }
         }
         Ok(place.advance(last, rows))
+    }
+}
+
+/// The rows that a step reads.
+#[derive(Clone, Copy)]
+struct Rows<'a> {
+    space: SpaceId,
+    /// Their layout, and the long values to attach.
+    values: Option<(&'a RowLayout, Wanted<'a>)>,
+}
+
+impl<'a> Rows<'a> {
+    fn of(table: &'a Table, wanted: Wanted<'a>) -> Self {
+        Self { space: table.space, values: Some((&table.layout, wanted)) }
+    }
+
+    /// The entries of a space as they are stored.
+    fn stored(space: SpaceId) -> Self {
+        Self { space, values: None }
     }
 }
 
@@ -191,7 +256,9 @@ type RowFn<'f> = dyn FnMut(&mut DataContext<'_>, &[u8], &[u8]) -> Result<(), Sto
 /// Captures the next batch of a table's rows as inserts.
 #[doc(hidden)]
 pub fn capture_rows(data: &mut DataContext<'_>, table: &Arc<Table>, place: &mut ScanPosition) -> Result<Step, Stop> {
-    data.each_row(table.space, place, &mut |data, _, row| crate::capture::capture_insert(data, table, row))
+    data.each_row(Rows::of(table, ALL), place, &mut |data, key, row| {
+        crate::capture::capture_insert(data, table, (key, row))
+    })
 }
 
 /// CREATE INDEX: inserts an entry for every row. A duplicate raises 23505 `could not create unique index`.
@@ -206,14 +273,14 @@ fn fill_index(
     }
     if index.inverted {
         let index = InvertedIndex::new(table, index, data.catalog);
-        return data.each_row(table.space, place, &mut |data, key, row| {
+        return data.each_row(Rows::of(table, &|column| index.depends_on(column)), place, &mut |data, key, row| {
             let row = Source::Row { layout: &table.layout, key, row };
             index.replace((data.shard, data.txn), data.eval, None, Some((key, &row)))
         });
     }
     let shape = IndexShape::new(table, index, data.catalog, &mut Vec::new());
     let mut entry = Vec::new();
-    data.each_row(table.space, place, &mut |data, key, row| {
+    data.each_row(Rows::of(table, &|column| shape.uses(column)), place, &mut |data, key, row| {
         let row = Source::Row { layout: &table.layout, key, row };
         put_entry(data, table, &shape, &row, key, &mut entry)
     })
@@ -301,7 +368,7 @@ fn move_rows(
 ) -> Result<Step, Stop> {
     let shape = TableShape::new(new, data.catalog);
     let (mut new_key, mut entry, mut found) = (Vec::new(), Vec::new(), Vec::new());
-    data.each_row(old.space, place, &mut |data, key, row| {
+    data.each_row(Rows::of(old, ALL), place, &mut |data, key, row| {
         let source = Source::Row { layout: &old.layout, key, row };
         new_key.clear();
         if shape.has_row_id() {
@@ -320,14 +387,17 @@ fn move_rows(
                 return Err(not_unique(data.error_context(), new, &shape.key, name, &source).into());
             }
         }
-        data.shard.put_covered(data.txn, new.space, &new_key, row)?;
+        let whole = long_values::whole((data.shard, data.txn), old, (key, row))?;
+        data.put_row(&shape, &new_key, &whole, None)?;
         put_entries(data, &shape, &source, &new_key, &mut entry)
     })
 }
 
 /// CREATE DATABASE ... TEMPLATE: copies keys and rows unchanged.
 fn copy_space(data: &mut DataContext<'_>, from: SpaceId, to: SpaceId, place: &mut ScanPosition) -> Result<Step, Stop> {
-    data.each_row(from, place, &mut |data, key, row| Ok(data.shard.put_covered(data.txn, to, key, row)?))
+    data.each_row(Rows::stored(from), place, &mut |data, key, row| {
+        Ok(data.shard.put_covered(data.txn, to, key, row)?)
+    })
 }
 
 /// Evaluates a column default once. Returns `None` if it is volatile and must be evaluated for each row.
@@ -350,7 +420,9 @@ fn fill_column(
     let code = compile(default, None).map_err(unsupported)?;
     let column = &table.columns[position];
     let (mut new, mut number) = (Vec::new(), place.rows);
-    data.each_row(from, place, &mut |data, key, row| {
+    // The table keeps its space of long values, so the rows keep their references.
+    let shape = TableShape::new(table, data.catalog);
+    data.each_row(Rows::stored(from), place, &mut |data, key, row| {
         let value = code.eval(&Frame::new(data.eval, &[Datum::Int4(number as i32)], None))?;
         number += 1;
         if column.not_null && value.is_null() {
@@ -358,7 +430,7 @@ fn fill_column(
         }
         new.clear();
         table.layout.patch(row, &[(position, value)], &mut new).map_err(SqlError::from)?;
-        Ok(data.shard.put_covered(data.txn, table.space, key, &new)?)
+        data.put_row(&shape, key, &new, Some(row))
     })
 }
 
@@ -369,7 +441,7 @@ fn check_not_null(
     column: usize,
     place: &mut ScanPosition,
 ) -> Result<Step, Stop> {
-    data.check_each(table, place, &mut |row| match row.column(column)?.is_null() {
+    data.check_each(table, place, &mut |row| match !row.has_long_value(column) && row.column(column)?.is_null() {
         true => Err(contains_null(data.error_context(), table, &table.columns[column]).into()),
         false => Ok(()),
     })
@@ -512,7 +584,7 @@ fn insert_rows(
     rows: &[Vec<Datum>],
     place: &mut ScanPosition,
 ) -> Result<Step, Stop> {
-    let (mut key, mut bytes) = (Vec::new(), Vec::new());
+    let (shape, mut key, mut bytes) = (TableShape::new(table, data.catalog), Vec::new(), Vec::new());
     let end = Instant::now() + STEP;
     let (mut done, mut written) = (0, 0);
     for row in &rows[place.rows..] {
@@ -521,8 +593,8 @@ fn insert_rows(
         let id = data.row_ids.take(data.shard, data.txn, table.space)?;
         row_ids::encode(id, &mut key);
         table.layout.encode(row, &mut bytes).map_err(SqlError::from)?;
-        data.shard.put_fresh(data.txn, table.space, &key, &bytes)?;
-        crate::capture::capture_insert(data, table, &bytes)?;
+        data.put_row(&shape, &key, &bytes, None)?;
+        crate::capture::capture_insert(data, table, (&key, &bytes))?;
         done += 1;
         written += bytes.len();
         if written >= BATCH_BYTES || Instant::now() >= end {

@@ -29,7 +29,7 @@ pub(crate) enum Source<'a> {
     Values(&'a [Datum]),
 }
 
-impl Source<'_> {
+impl<'a> Source<'a> {
     /// Returns the value of a column.
     #[inline]
     pub(crate) fn column(&self, column: usize) -> Result<Datum, SqlError> {
@@ -38,6 +38,17 @@ impl Source<'_> {
             Source::Values(values) => Ok(values[column].clone()),
             Source::Empty => Ok(Datum::Null),
         }
+    }
+
+    /// See [`RowSource::document`].
+    pub(crate) fn stored_document(self, column: usize) -> Option<(&'a [u8], &'a [u8])> {
+        if let Source::Row { layout, row, .. } = self { layout.document(row, column) } else { None }
+    }
+
+    /// Returns whether it is a stored row with long values.
+    #[inline]
+    pub(crate) fn has_references(&self) -> bool {
+        matches!(self, Source::Row { layout, row, .. } if layout.has_references(row))
     }
 
     /// Returns the key of a stored row.
@@ -55,6 +66,14 @@ impl RowSource for Source<'_> {
     #[inline]
     fn column(&self, column: usize) -> Result<Datum, SqlError> {
         Source::column(self, column)
+    }
+
+    fn document(&self, column: usize) -> Option<(&[u8], &[u8])> {
+        self.stored_document(column)
+    }
+
+    fn has_long_value(&self, column: usize) -> bool {
+        matches!(self, Source::Row { layout, row, .. } if layout.reference(row, column).is_some())
     }
 
     fn row_id(&self) -> Result<Datum, SqlError> {

@@ -174,6 +174,7 @@ impl IndexShape {
             if key == own || !shard.get_locked(txn, table.space, key, &mut found)? {
                 return Ok(false);
             }
+            crate::long_values::fetch((shard, txn), &table.layout, (key, &mut found), &|column| self.uses(column))?;
             let other = Source::Row { layout: &table.layout, key, row: &found };
             if let Some(others) = exclusion.values(self, &other, errors.context)?
                 && exclusion.conflicts(&values, &others, errors.context)?

@@ -30,7 +30,7 @@
 //! # Reading order
 //!
 //! `api`, `shape` (key and index encodings), `exec` (operators), `write`, `statistics`, `plan`, `build`, then `inverted`,
-//! `deferral`, `exclusion`, `partition`, `copy`, [`ddl`] and [`distributed`].
+//! `long_values`, `deferral`, `exclusion`, `partition`, `copy`, [`ddl`] and [`distributed`].
 
 mod api;
 mod build;
@@ -55,6 +55,8 @@ pub mod foreign_key;
 mod included;
 mod index_expr;
 mod inverted;
+#[doc(hidden)]
+pub mod long_values;
 mod partition;
 mod plan;
 mod request;

@@ -5,14 +5,16 @@ use std::sync::{Arc, OnceLock};
 
 use cairn_base::SpaceId;
 use cairn_base::key::{KEY_BYTES_MAX, KeyOrder, KeyReader, KeyWriter};
+use cairn_base::limits::ROW_BYTES_MAX;
 use cairn_sql_binder::sort_key::key_type;
 use cairn_sql_binder::tree::ROW_ID_COLUMN;
 use cairn_sql_catalog::Catalog;
+use cairn_sql_catalog::redis_keyspace::is_keyspace_table;
 use cairn_sql_catalog::schema::{Index, Table, TableKey};
 use cairn_sql_types::collation::sort_key;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::key::{KeyColumn, decode_key as decode_value};
-use cairn_sql_types::row::RowLayout;
+use cairn_sql_types::row::{RowLayout, long};
 use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 
 use crate::counters::ShapeCounters;
@@ -50,6 +52,8 @@ pub(crate) struct TableShape {
     pub(crate) expressions: Vec<Arc<IndexExpr>>,
     /// The column with the time at which a row expires.
     pub(crate) expiry_column: Option<usize>,
+    /// The length of the longest value that stays in its row.
+    pub(crate) inline_bytes_max: usize,
     pub(crate) counters: OnceLock<ShapeCounters>,
 }
 
@@ -95,6 +99,8 @@ impl TableShape {
         let indexes = kept.map(|index| IndexShape::new(table, index, catalog, &mut expressions)).collect();
         let inverted = table.indexes.iter().filter(|index| index.inverted);
         let inverted = inverted.map(|index| InvertedIndex::new(table, index, catalog)).collect();
+        // Redis rewrites a node at every change of its collection, and would compress it each time.
+        let has_long_values = table.value_space().is_some() && !is_keyspace_table(catalog, table);
         Self {
             table: table.clone(),
             layout: table.layout.clone(),
@@ -103,6 +109,7 @@ impl TableShape {
             inverted,
             expressions,
             expiry_column: table.expiry_column(),
+            inline_bytes_max: if has_long_values { long::inline_bytes_max() } else { ROW_BYTES_MAX },
             counters: OnceLock::new(),
         }
     }
@@ -110,6 +117,11 @@ impl TableShape {
     /// Returns whether the table is keyed by the hidden row id.
     pub(crate) fn has_row_id(&self) -> bool {
         self.table.key == TableKey::RowId
+    }
+
+    /// Returns whether the entries of a secondary index are computed from this column.
+    pub(crate) fn is_indexed(&self, column: usize) -> bool {
+        self.indexes.iter().any(|own| own.uses(column)) || self.inverted.iter().any(|own| own.depends_on(column))
     }
 
     /// Returns the primary key, followed by the secondary indexes.
@@ -312,6 +324,11 @@ impl IndexShape {
         self.parts.iter().any(|part| part.column == column)
             || self.exclusion.as_ref().is_some_and(|exclusion| exclusion.compares(column))
             || self.computed.as_ref().is_some_and(|computed| computed.uses.contains(&column))
+    }
+
+    /// Returns whether a change of this column can change the entry's key or value.
+    pub(crate) fn uses(&self, column: usize) -> bool {
+        self.depends_on(column) || self.includes(column)
     }
 
     /// Returns the primary key that an entry points to.

@@ -13,11 +13,16 @@
 //! The header records how many columns the row was written with. ADD COLUMN does not rewrite rows: a column that a row
 //! lacks reads as the layout's *missing value*. Dropped columns keep their slots and are written as NULL.
 //!
+//! A table's row can end in a [tail](tail), which has references to [long values](long) and counts the row's updates.
+//!
 //! Decoding does not trust its input. Invalid bytes produce a [`RowError`], never a panic.
 
 mod field;
 mod layout;
+#[doc(hidden)]
+pub mod long;
 mod patch;
+mod tail;
 
 #[cfg(test)]
 mod tests;
@@ -25,6 +30,8 @@ mod tests;
 pub(crate) use field::record_bytes;
 pub use field::{get_numeric, put_numeric};
 pub use layout::{Parts, RowLayout, Stored};
+#[doc(hidden)]
+pub use tail::UPDATES_COLUMN;
 
 use crate::error::{SqlError, SqlState};
 

@@ -72,7 +72,7 @@ impl Bank {
             client.ok(&format!("create index on {engine}_account (balance)"));
             for table in ["done", "copied"] {
                 client.ok(&format!(
-                    "create table {engine}_{table} (id bigint primary key, tag bigint not null, note text) using {engine}"
+                    "create table {engine}_{table} (id bigint primary key, tag bigint not null, note text storage external) using {engine}"
                 ));
                 client.ok(&format!("create index on {engine}_{table} (tag)"));
             }

@@ -398,7 +398,7 @@ fn instance_with_a_full_disk_exits_and_the_others_continue() {
     let disk = disk.expect("the first one's");
     cluster.wait_until_healthy(3);
     let mut client = cluster.connect(1);
-    client.ok("create table t (id int primary key, v text)");
+    client.ok("create table t (id int primary key, v text storage external)");
     disk.fill();
     let mut committed = 0;
     for id in 1.. {

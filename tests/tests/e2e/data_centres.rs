@@ -163,7 +163,7 @@ fn two_data_centres_and_an_arbiter_survive_the_loss_of_either() {
     // Only the arbiter's log, compacted and recovered, can give these rows to the other data centre.
     own.kill(&[1, 3]);
     own.write(0);
-    own.run(0, "update t set pad = repeat('x', 60000)");
+    own.run(0, "update t set pad = (select string_agg(md5('x' || k), '') from generate_series(1, 3750) k)");
     own.kill(&[0, 2, 4]);
     own.restart(&[4, 1, 3]);
     own.write(3);
@@ -224,7 +224,12 @@ fn an_arbiter_catches_up_by_snapshot() {
     let mut own =
         Deployment::start(2, &[("default", "a"), ("default", "b"), ("arbiter", "c"), ("hot", "a"), ("hot", "b")]);
     own.kill(&[2]);
-    (0..4).for_each(|round| drop(own.run(3, &format!("update t set pad = repeat('{round}', 40000)"))));
+    (0..4).for_each(|round| {
+        drop(own.run(
+            3,
+            &format!("update t set pad = (select string_agg(md5('{round}' || k), '') from generate_series(1, 2500) k)"),
+        ))
+    });
     // After a restart, a replica's log begins at its last checkpoint.
     own.kill(&[3, 4]);
     own.restart(&[2, 3, 4]);

@@ -65,7 +65,7 @@ impl Services {
         (0..20).for_each(|_| assert_eq!(admin.read().expect("a notification").kind, b'A'));
         assert_eq!(self.log.flushed(server).iter().filter(|event| event["statement"] == *update).count(), 1);
         assert_eq!(
-            alice.err("insert into message select n, repeat('x', 50000) from generate_series(21, 200) n"),
+            alice.err("insert into message select n, (select string_agg(md5('x' || k), '') from generate_series(1, 3000) k) from generate_series(21, 200) n"),
             "53200"
         );
         self.expect_from_redis("GET old", "stored");

@@ -98,6 +98,7 @@ mod lock_modes;
 mod lock_waits;
 mod long_collated_keys;
 mod long_statements;
+mod long_values;
 mod manual;
 mod monitoring;
 mod moved_rows;

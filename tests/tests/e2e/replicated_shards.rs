@@ -101,7 +101,9 @@ fn one_shard_installs_a_snapshot_while_the_instance_runs() {
     let mut cluster = start(3, 2);
     cluster.instances[2].kill();
     for round in 0..8 {
-        let update = format!("update account set note = repeat('{round}', 600000) where id = 1");
+        let update = format!(
+            "update account set note = (select string_agg(md5('{round}' || k), '') from generate_series(1, 37500) k) where id = 1"
+        );
         retried(&cluster.instances[0], &update);
     }
     // After a restart, the log of that shard begins at its last checkpoint.

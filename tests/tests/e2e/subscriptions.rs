@@ -168,6 +168,7 @@ fn a_transaction_beyond_the_limit_stops_until_it_is_raised() {
     let (mut source, mut target) = (publisher.connect(), server.connect());
     for client in [&mut source, &mut target] {
         client.ok("create table t (id int primary key, v text); insert into t values (1), (2)");
+        client.ok("alter table t alter v set storage external");
     }
     source.ok("create publication p for table t");
     let from = url(publisher.port());

@@ -134,6 +134,39 @@ impl Shard {
         self.store.get_at(state, space, key, self.last.at, out)
     }
 
+    /// Reads the version of a key that starts with `prefix`, such as a digest of its content. It tries every version that
+    /// another read can return: the transaction's own, those of its snapshots and the newest. The read is not recorded, so
+    /// that of the row which gave the prefix must cover it. `out` is replaced.
+    #[doc(hidden)]
+    pub fn get_version(
+        &self,
+        txn: &Txn,
+        (space, key): (SpaceId, &[u8]),
+        prefix: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<bool, TxnError> {
+        let state = self.reading(txn)?;
+        out.clear();
+        if let Some(own) = state.writes.versions(space, key).flatten().find(|own| own.starts_with(prefix)) {
+            out.extend_from_slice(own);
+            return Ok(true);
+        }
+        if state.writes.has_whole(space) {
+            return Ok(false);
+        }
+        if late::may_matter(self, state) && late_row(self, state, space, key, out)?.is_some() && out.starts_with(prefix)
+        {
+            return Ok(true);
+        }
+        for at in [state.read_timestamp(space), state.snapshot.at, self.last.at] {
+            out.clear();
+            if self.store.get_at(state, space, key, at, out)? && out.starts_with(prefix) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Like [`Self::get_locked`], for a range. The transaction must hold a lock that conflicts with every writer of
     /// that range.
     pub fn scan_locked<'a>(

@@ -264,6 +264,15 @@ impl WriteSet {
         self.value_as_of(mark, self.find(space, key)?)
     }
 
+    /// Iterates over the values that `key` has had, from the newest.
+    pub(crate) fn versions(&self, space: SpaceId, key: &[u8]) -> impl Iterator<Item = Written<'_>> {
+        let entry = self.find(space, key).map(|entry| self.entries.get(entry as usize));
+        let older = |(_, link): &(Value, u32)| {
+            link.checked_sub(1).map(|at| self.undo.get(at as usize)).map(|undo| (undo.value, undo.undo_link))
+        };
+        std::iter::successors(entry.map(|own| (own.value, own.undo_link)), older).map(|(value, _)| self.bytes_of(value))
+    }
+
     /// Returns whether `key` has been written since `mark`.
     pub(crate) fn is_written_since(&self, mark: WriteMark, space: SpaceId, key: &[u8]) -> bool {
         let is_later = |entry: usize| entry >= mark.entries || self.entries.get(entry).undo_link as usize > mark.undo;

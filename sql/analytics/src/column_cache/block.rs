@@ -2,6 +2,7 @@
 
 use cairn_sql_catalog::schema::{Table, TableKey};
 use cairn_sql_types::{SqlError, TypeId};
+use cairn_txn::SnapshotView;
 use datafusion::arrow::array::ArrayRef;
 
 use super::keys::Keys;
@@ -12,23 +13,31 @@ use crate::leaf::{ROW_ID, StoredRows};
 #[derive(Debug)]
 pub(crate) struct Block {
     keys: Keys,
-    columns: Vec<Packed>,
+    /// `None` for a column with long values. They are not cached, and a scan of them reads the stored rows.
+    columns: Vec<Option<Packed>>,
     bytes: usize,
 }
 
 impl Block {
     /// Decodes and packs all columns of these rows.
-    pub(crate) fn new(rows: &StoredRows, table: &Table) -> Result<Self, SqlError> {
-        let opened = rows.open(table)?;
+    pub(crate) fn new(rows: &StoredRows, table: &Table, view: &SnapshotView) -> Result<Self, SqlError> {
+        let opened = rows.open(table, view)?;
+        let mut is_long = vec![false; table.columns.len() + 1];
+        for row in (0..rows.len()).map(|at| rows.row(at)).filter(|row| table.layout.has_references(row)) {
+            table.layout.tail(row)?.references().for_each(|own| is_long[own.column] = true);
+        }
         let all: Vec<u32> = (0..rows.len() as u32).collect();
         let mut types: Vec<TypeId> = table.columns.iter().map(|column| column.ty.id).collect();
         if table.key == TableKey::RowId {
             types.push(ROW_ID);
         }
-        let column = |(column, ty): (usize, &TypeId)| Ok(Packed::new(opened.column(column, *ty, &all)?, *ty));
+        let column = |(column, ty): (usize, &TypeId)| match is_long[column] {
+            true => Ok(None),
+            false => Ok(Some(Packed::new(opened.column(column, *ty, &all)?, *ty))),
+        };
         let columns = types.iter().enumerate().map(column).collect::<Result<Vec<_>, SqlError>>()?;
         let keys = Keys::new(rows);
-        let bytes = keys.bytes() + columns.iter().map(Packed::bytes).sum::<usize>();
+        let bytes = keys.bytes() + columns.iter().flatten().map(Packed::bytes).sum::<usize>();
         Ok(Self { keys, columns, bytes })
     }
 
@@ -38,6 +47,11 @@ impl Block {
 
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// Returns whether it has all columns that a scan reads.
+    pub(crate) fn covers(&self, is_read: &dyn Fn(usize) -> bool) -> bool {
+        self.columns.iter().enumerate().all(|(column, packed)| packed.is_some() || !is_read(column))
     }
 
     /// Returns the position of the row with this key.
@@ -66,6 +80,9 @@ impl Block {
     }
 
     fn packed(&self, column: usize) -> Result<&Packed, SqlError> {
-        self.columns.get(column).ok_or_else(|| SqlError::internal("column is missing from the column cache"))
+        self.columns
+            .get(column)
+            .and_then(Option::as_ref)
+            .ok_or_else(|| SqlError::internal("column is missing from the column cache"))
     }
 }

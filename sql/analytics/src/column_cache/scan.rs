@@ -10,7 +10,7 @@ use cairn_txn::{Direction, SnapshotView};
 use super::{Block, Changed, ColumnCache, Part, ScanMode, range};
 use crate::context::Run;
 use crate::error;
-use crate::leaf::StoredRows;
+use crate::leaf::{StoredRows, long_bytes};
 
 /// A part ends at this many bytes of rows, even if it has few rows.
 const PART_BYTES_MAX: usize = 64 << 20;
@@ -20,6 +20,8 @@ const PREFETCH_PARTS_MIN: usize = 4;
 
 /// Changed keys that are read per batch.
 const KEYS: usize = 8192;
+/// A batch of stored rows ends at this many bytes of the long values that the scan reads.
+const STORED_BYTES_MAX: usize = 4 << 20;
 
 /// A batch of a table's rows.
 pub(crate) enum Piece {
@@ -141,19 +143,24 @@ pub(crate) struct CacheReader {
     parts: VecDeque<Arc<Part>>,
     /// Changed keys, which must be read through the snapshot.
     written: VecDeque<Vec<u8>>,
+    /// A part that lacks a column of the scan, and the key after which its stored rows remain to be read.
+    uncached: Option<(Arc<Part>, Option<Vec<u8>>)>,
 }
 
 impl CacheReader {
     pub(crate) fn new(scan: Arc<CacheScan>) -> Self {
-        Self { scan, parts: VecDeque::new(), written: VecDeque::new() }
+        Self { scan, parts: VecDeque::new(), written: VecDeque::new(), uncached: None }
     }
 
-    /// Returns the next batch of rows.
-    pub(crate) fn next(&mut self, run: &Run) -> Result<Option<Piece>, SqlError> {
+    /// Returns the next batch of rows, of which the scan reads some columns.
+    pub(crate) fn next(&mut self, run: &Run, is_read: &dyn Fn(usize) -> bool) -> Result<Option<Piece>, SqlError> {
         let scan = self.scan.clone();
         let view = &scan.view;
         if !self.written.is_empty() {
-            return self.rewritten(view).map(|rows| Some(Piece::Stored(rows)));
+            return self.rewritten(view, is_read).map(|rows| Some(Piece::Stored(rows)));
+        }
+        if let Some((part, after)) = self.uncached.take() {
+            return self.read_uncached(part, after, is_read).map(Some);
         }
         let part = match self.parts.pop_front() {
             Some(part) => part,
@@ -162,6 +169,9 @@ impl CacheReader {
                 Some(Task::Pack(number, rows)) => {
                     let (part, room) = rows.pack(view, &self.scan.table)?;
                     self.scan.packed(number, part.clone(), room, run)?;
+                    if !part.block.covers(is_read) {
+                        return self.read_uncached(part.clone(), part.after.clone(), is_read).map(Some);
+                    }
                     let all = (0..part.block.rows() as u32).collect();
                     return Ok(Some(Piece::Packed(part, all)));
                 }
@@ -176,7 +186,31 @@ impl CacheReader {
                 }
             },
         };
-        Ok(Some(self.read(part, view)))
+        match part.block.covers(is_read) {
+            true => Ok(Some(self.read(part, view))),
+            false => self.read_uncached(part.clone(), part.after.clone(), is_read).map(Some),
+        }
+    }
+
+    /// Reads the next stored rows of a part through the snapshot.
+    fn read_uncached(
+        &mut self,
+        part: Arc<Part>,
+        after: Option<Vec<u8>>,
+        is_read: &dyn Fn(usize) -> bool,
+    ) -> Result<Piece, SqlError> {
+        let (CacheScan { table, view, .. }, mut rows, mut long) = (&*self.scan, StoredRows::default(), 0);
+        let rest = range(after.as_deref(), part.upto.as_deref());
+        let mut cursor = view.scan(table.space, rest, Direction::Forward).map_err(error::engine)?;
+        while let Some(entry) = cursor.next().map_err(error::engine)? {
+            rows.push(entry.key, entry.value);
+            long += long_bytes(table, entry.value, is_read);
+            if rows.len() >= KEYS || rows.bytes() + long >= STORED_BYTES_MAX {
+                self.uncached = Some((part.clone(), Some(entry.key.to_vec())));
+                break;
+            }
+        }
+        Ok(Piece::Stored(rows))
     }
 
     /// Returns the part, or its rebuilt replacements if much of it has changed.
@@ -210,13 +244,17 @@ impl CacheReader {
     }
 
     /// Reads the next batch of changed keys through the snapshot.
-    fn rewritten(&mut self, view: &SnapshotView) -> Result<StoredRows, SqlError> {
+    fn rewritten(&mut self, view: &SnapshotView, is_read: &dyn Fn(usize) -> bool) -> Result<StoredRows, SqlError> {
         let mut rows = StoredRows::default();
-        let mut value = Vec::new();
-        for key in self.written.drain(..self.written.len().min(KEYS)) {
+        let (mut value, mut long) = (Vec::new(), 0);
+        while rows.len() < KEYS
+            && long < STORED_BYTES_MAX
+            && let Some(key) = self.written.pop_front()
+        {
             value.clear();
             if view.get(self.scan.table.space, &key, &mut value).map_err(error::engine)? {
                 rows.push(&key, &value);
+                long += long_bytes(&self.scan.table, &value, is_read);
             }
         }
         Ok(rows)
@@ -263,7 +301,7 @@ fn read_rows(
 impl RowsRead {
     /// Packs the rows, and returns the part and the buffer for reuse.
     fn pack(self, view: &SnapshotView, table: &Table) -> Result<(Arc<Part>, StoredRows), SqlError> {
-        let block = Block::new(&self.rows, table)?;
+        let block = Block::new(&self.rows, table, view)?;
         let changed = Mutex::new(Changed::new());
         Ok((Arc::new(Part { block, after: self.after, upto: self.upto, read_at: view.at(), changed }), self.rows))
     }

@@ -54,7 +54,7 @@ use self::key::Access;
 use self::prefetch::Batches;
 pub(crate) use self::source::ROW_ID;
 use self::source::{Columns, Reading, Scan, ScanSpec, Source};
-pub(crate) use self::stored::StoredRows;
+pub(crate) use self::stored::{StoredRows, long_bytes};
 pub(crate) use self::system_rows::SystemRowCache;
 use crate::checkpoints::checkpoint;
 use crate::context::Run;

@@ -139,6 +139,11 @@ impl ScanSpec {
         Self { offered, schema, ..self }
     }
 
+    /// Returns whether it returns or tests a column.
+    pub(crate) fn reads(&self, column: usize) -> bool {
+        self.columns.contains(&column) || self.tested.contains(&column)
+    }
+
     /// Keeps the rows that satisfy all conditions. Each condition is evaluated only for the remaining rows.
     pub(super) fn retain(&self, source: &dyn Rowset, rows: &mut Vec<u32>, run: &Run) -> Result<(), SqlError> {
         let none: ArrayRef = Arc::new(NullArray::new(0));
@@ -471,7 +476,7 @@ impl Scan {
             self.run.progress.read(stored.len());
         }
         self.access.iter().for_each(|access| access.count(table, &self.run, 0, stored.len()));
-        let opened = stored.open(table)?;
+        let opened = stored.open(table, self.run.view()?)?;
         let mut picked = match self.picked(&opened, 0..stored.len()) {
             // The limit may be reached before the failing row, so retry without reading ahead.
             Err(_) if stored.len() > left => {
@@ -526,7 +531,7 @@ impl Scan {
             }
             copied.part = None;
             run.between_batches()?;
-            match copied.reader.next(&run)? {
+            match copied.reader.next(&run, &|column| self.wanted.reads(column))? {
                 None => return Ok(None),
                 Some(Piece::Packed(part, mut rows)) => {
                     run.progress.read(part.block().rows());
@@ -537,7 +542,7 @@ impl Scan {
                 }
                 Some(Piece::Stored(stored)) => {
                     self.access.iter().for_each(|access| access.count(table, &run, 0, stored.len()));
-                    let opened = stored.open(table)?;
+                    let opened = stored.open(table, run.view()?)?;
                     let mut rows = (0..stored.len() as u32).collect();
                     self.wanted.retain(&opened, &mut rows, &run)?;
                     return self.wanted.columns(&opened, &rows).map(Some);
@@ -551,9 +556,11 @@ impl Scan {
         let view = self.reading.view.as_ref().map_or_else(|| self.run.view(), Ok)?;
         let access = self.access.clone().ok_or_else(|| SqlError::internal("table scan has no access path"))?;
         let mut fetched = Vec::new();
+        // The long values that the scan reads count towards the size of the batch.
+        let (is_read, mut long) = (|column| self.wanted.reads(column), 0);
         let mut position = self.reading.position.lock().unwrap_or_else(PoisonError::into_inner);
         while let Some(range) = access.ranges.get(position.range) {
-            if stored.len() >= rows || stored.bytes() >= BYTES_MAX {
+            if stored.len() >= rows || stored.bytes() + long >= BYTES_MAX {
                 break;
             }
             let range = position.rest(range);
@@ -571,7 +578,8 @@ impl Scan {
                         }
                     }
                 }
-                if stored.len() >= rows || stored.bytes() >= BYTES_MAX {
+                long += super::long_bytes(table, stored.row(stored.len() - 1), is_read);
+                if stored.len() >= rows || stored.bytes() + long >= BYTES_MAX {
                     position.after = Some(entry.key.to_vec());
                     done = false;
                     break;

@@ -1,7 +1,7 @@
 //! Columnar decoding of stored rows.
 //!
 //! Rows are first copied into one buffer. Each needed column is then decoded from all rows in a loop specialized for
-//! its type, without creating a `Datum` per field.
+//! its type, without creating a `Datum` per field. A long value is fetched when its column is decoded for its row.
 
 use std::sync::Arc;
 
@@ -9,12 +9,14 @@ use cairn_base::key::{KeyOrder, KeyReader};
 use cairn_sql_catalog::schema::{Table, TableKey};
 use cairn_sql_types::row::{Parts, Stored};
 use cairn_sql_types::{SqlError, SqlState, TypeId};
+use cairn_txn::SnapshotView;
 use datafusion::arrow::array::{
     ArrayRef, ArrowPrimitiveType, BinaryViewBuilder, Int64Builder, PrimitiveBuilder, StringViewBuilder,
 };
 use datafusion::arrow::datatypes::{DataType, Int16Type, Int32Type, Int64Type, UInt32Type};
 
 use crate::decimal::array_of_stored;
+use crate::error;
 use crate::value::{Writer, arrow_type};
 
 /// Keys and rows in the engine's format.
@@ -23,6 +25,13 @@ pub(crate) struct StoredRows {
     bytes: Vec<u8>,
     /// For each row, the offsets of its key, its value and its end.
     places: Vec<[usize; 3]>,
+}
+
+/// Returns the bytes of the long values that a row has in these columns.
+#[inline]
+pub(crate) fn long_bytes(table: &Table, row: &[u8], is_read: impl Fn(usize) -> bool) -> usize {
+    let tail = table.layout.has_references(row).then(|| table.layout.tail(row).ok()).flatten();
+    tail.map_or(0, |tail| tail.references().filter(|own| is_read(own.column)).map(|own| own.length).sum())
 }
 
 impl StoredRows {
@@ -51,16 +60,27 @@ impl StoredRows {
         &self.bytes[start..end]
     }
 
-    /// Parses the row headers.
-    pub(crate) fn open<'a>(&'a self, table: &'a Table) -> Result<Opened<'a>, SqlError> {
+    pub(crate) fn row(&self, row: usize) -> &[u8] {
+        let [_, start, end] = self.places[row];
+        &self.bytes[start..end]
+    }
+
+    /// Parses the row headers. Long values are read through `view`, which must see the rows.
+    pub(crate) fn open<'a>(&'a self, table: &'a Table, view: &SnapshotView) -> Result<Opened<'a>, SqlError> {
         let parts = self.places.iter().map(|[_, start, end]| table.layout.parts(&self.bytes[*start..*end]));
-        Ok(Opened { table, rows: self, parts: parts.collect::<Result<_, _>>()? })
+        let has_references =
+            table.value_space().is_some() && (0..self.len()).any(|at| table.layout.has_references(self.row(at)));
+        // The read of a row covers its values.
+        let view = has_references.then(|| view.unrecorded());
+        Ok(Opened { table, view, rows: self, parts: parts.collect::<Result<_, _>>()? })
     }
 }
 
 /// Rows with parsed headers.
 pub(crate) struct Opened<'a> {
     table: &'a Table,
+    /// The view for long values, if any row has one.
+    view: Option<SnapshotView>,
     rows: &'a StoredRows,
     parts: Vec<Parts<'a>>,
 }
@@ -86,12 +106,36 @@ impl Opened<'_> {
         }
     }
 
+    /// Returns a row from which a column can be read. `buffers` are for its stored long value and for a copy of the row.
+    #[inline(always)]
+    fn parts_for<'b>(&'b self, row: u32, column: usize, buffers: &'b mut [Vec<u8>; 2]) -> Result<Parts<'b>, SqlError> {
+        if self.view.is_some() { self.fetch(row as usize, column, buffers) } else { Ok(self.parts[row as usize]) }
+    }
+
+    #[inline(never)]
+    fn fetch<'b>(
+        &'b self,
+        at: usize,
+        column: usize,
+        [stored, copy]: &'b mut [Vec<u8>; 2],
+    ) -> Result<Parts<'b>, SqlError> {
+        let (layout, row) = (&self.table.layout, self.rows.row(at));
+        let Some(reference) = layout.reference(row, column) else { return Ok(self.parts[at]) };
+        let (view, space) = self.view.as_ref().zip(self.table.value_space()).ok_or_else(|| reference.damaged())?;
+        stored.clear();
+        view.get(space, &reference.key(self.rows.key(at)), stored).map_err(error::engine)?;
+        row.clone_into(copy);
+        reference.attach(stored, copy)?;
+        Ok(layout.parts(copy)?)
+    }
+
     /// Calls `take` with the column's bytes in each row, or `None` for NULL. Returns `false` if a row lacks the column
     /// or `take` rejects its encoding.
     #[inline]
     fn each(&self, column: usize, rows: &[u32], mut take: impl FnMut(Option<&[u8]>) -> bool) -> Result<bool, SqlError> {
+        let mut buffers = Default::default();
         for row in rows {
-            let known = match self.table.layout.stored(&self.parts[*row as usize], column)? {
+            let known = match self.table.layout.stored(&self.parts_for(*row, column, &mut buffers)?, column)? {
                 Stored::Null => take(None),
                 Stored::Missing => false,
                 Stored::Bytes(bytes) => take(Some(bytes)),
@@ -136,8 +180,9 @@ impl Opened<'_> {
 
     fn datums(&self, column: usize, ty: TypeId, rows: &[u32]) -> Result<ArrayRef, SqlError> {
         let mut out = Writer::new(ty, rows.len());
+        let mut buffers = Default::default();
         for row in rows {
-            out.push(&self.table.layout.value(&self.parts[*row as usize], column)?)?;
+            out.push(&self.table.layout.value(&self.parts_for(*row, column, &mut buffers)?, column)?)?;
         }
         Ok(out.finish())
     }

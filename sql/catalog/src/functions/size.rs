@@ -60,7 +60,7 @@ impl Call<'_> {
             "pg_relation_size" => self
                 .fork()
                 .map(|main| self.relation_size(|table| if main { vec![table.space] } else { Vec::new() }, main)),
-            "pg_table_size" => Ok(self.relation_size(|table| vec![table.space], true)),
+            "pg_table_size" => Ok(self.relation_size(row_spaces, true)),
             "pg_indexes_size" => Ok(self.relation_size(index_spaces, false)),
             "pg_total_relation_size" => Ok(self.relation_size(|table| table.spaces().collect(), true)),
             "pg_database_size" => self.database_size(),
@@ -124,6 +124,10 @@ impl Call<'_> {
         let sizes = spaces.chain([now.catalog.home.objects]).map(|space| size_of(self.facts, space).bytes);
         Ok(Datum::Int8(sizes.fold(0, i64::saturating_add)))
     }
+}
+
+fn row_spaces(table: &Table) -> Vec<SpaceId> {
+    std::iter::once(table.space).chain(table.value_space()).collect()
 }
 
 fn index_spaces(table: &Table) -> Vec<SpaceId> {

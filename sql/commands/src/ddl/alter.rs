@@ -102,6 +102,16 @@ impl DdlContext<'_> {
         if admits_old_rows(table, action) {
             self.edit.admit_old_rows(table);
         }
+        self.apply_action(table, action)?;
+        match action {
+            AlterTable::AddColumn { .. } | AlterTable::SetTypes { .. } | AlterTable::TuneColumn { .. } => {
+                super::value_space::add_value_space(self, table.oid)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn apply_action(&mut self, table: &Arc<Table>, action: &AlterTable) -> Result<(), Stop> {
         match action {
             AlterTable::Owner(owner) => self.change_owner(class::RELATION, table.oid, *owner),
             AlterTable::Partition(action) => self.alter_partitions(table, action),
@@ -211,7 +221,7 @@ impl DdlContext<'_> {
         if let (true, Some(rel), Some(value)) = (new.generated, new.rel, &new.default_expr) {
             let mut changed = (**table).clone();
             changed.columns.push(column);
-            changed.layout = Table::layout_of(&changed.columns);
+            changed.update_layout();
             let (table, from) = self.with_new_row_space(changed)?;
             let values = NewValues { rel, values: vec![(position, value.clone())] };
             self.tasks.push(Task::FillGenerated { table, from, values });
@@ -225,7 +235,7 @@ impl DdlContext<'_> {
         if new.sequence.is_some() {
             // Each row gets its own sequence value.
             changed.columns.push(column);
-            changed.layout = Table::layout_of(&changed.columns);
+            changed.update_layout();
             let (table, from) = self.with_new_row_space(changed)?;
             let default = prepare::bind_column_default(self.catalog(), self.bind, self.eval, &table, position)?;
             self.tasks.push(Task::FillColumn { table, from, position, default: Box::new(default) });
@@ -238,7 +248,7 @@ impl DdlContext<'_> {
                 }
                 column.missing = Some(value).filter(|value| !value.is_null());
                 changed.columns.push(column);
-                changed.layout = Table::layout_of(&changed.columns);
+                changed.update_layout();
                 let table = self.edit.put_table(changed).map_err(stop_from_catalog_error)?;
                 if new.domain.is_some() {
                     self.tasks.push(Task::CheckDomain { table, column: position, altered: false });
@@ -247,7 +257,7 @@ impl DdlContext<'_> {
             }
             None => {
                 changed.columns.push(column);
-                changed.layout = Table::layout_of(&changed.columns);
+                changed.update_layout();
                 let (table, from) = self.with_new_row_space(changed)?;
                 let default = Box::new(new.default_expr.clone().expect("only a default can vary"));
                 self.tasks.push(Task::FillColumn { table, from, position, default });
@@ -441,6 +451,7 @@ impl DdlContext<'_> {
         for index in &mut new.indexes {
             Arc::make_mut(index).space = self.edit.new_space(engine, &options).map_err(stop_from_catalog_error)?;
         }
+        super::value_space::renew_value_space(self, &mut new)?;
         self.edit.mark_rewritten(&mut new);
         let new = self.edit.put_table(new).map_err(stop_from_catalog_error)?;
         self.tasks.push(Task::MoveRows { old: old.clone(), new, spaces: old.spaces().collect() });

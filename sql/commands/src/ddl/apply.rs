@@ -264,6 +264,7 @@ pub(crate) fn try_catalog_change(
             changed_relations: Vec::new(),
             bind: &bind,
             key_format_max: cairn_sql_exec::lease::common_key_format(&core),
+            allows_long_values: cairn_sql_exec::lease::allows_long_values(&core),
             is_participant,
             notices: Vec::new(),
             sequences: Vec::new(),

@@ -86,7 +86,7 @@ pub(super) fn pad_values(ddl: &mut DdlContext<'_>, old: &Arc<Table>, ty: TypeId)
         .collect();
     let mut changed = Table::clone(old);
     changed.columns.iter_mut().for_each(|column| column.missing = None);
-    changed.layout = Table::layout_of(&changed.columns);
+    changed.update_layout();
     ddl.give_new_spaces(&mut changed)?;
     let new = ddl.edit.put_table(changed).map_err(stop_from_catalog_error)?;
     ddl.tasks.push(Task::RetypeRows {

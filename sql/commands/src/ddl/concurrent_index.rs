@@ -271,7 +271,7 @@ impl IndexBuilds {
             }
             let step = |backend: &mut Backend, place: &mut ScanPosition| {
                 backend.run_ddl_step(&catalog, |mut data| {
-                    update_indexes(&mut data, &build.table, &build.indexed, &changed, place)
+                    update_indexes(&mut data, &build.table, [&build.indexed, &newest], &changed, place)
                 })
             };
             let owner = apply::enter_index_build(backend, &build.table, &build.table.indexes[0]);

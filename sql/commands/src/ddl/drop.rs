@@ -249,6 +249,7 @@ impl DdlContext<'_> {
         for index in &mut table.indexes {
             Arc::make_mut(index).space = self.edit.new_space(engine, &options).map_err(stop_from_catalog_error)?;
         }
+        super::value_space::renew_value_space(self, table)?;
         self.edit.mark_rewritten(table);
         Ok(())
     }

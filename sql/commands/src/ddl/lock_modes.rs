@@ -264,6 +264,9 @@ fn action_mode(table: &Table, action: &AlterTable) -> TableLockMode {
     match action {
         AlterTable::Partition(PartitionAction::Only(action)) => action_mode(table, action),
         AlterTable::Partition(PartitionAction::IndexOnly(_) | PartitionAction::AttachIndex { .. }) => Share,
+        AlterTable::TuneColumn { column, notes } if super::value_space::sets_storage(table, *column, notes) => {
+            AccessExclusive
+        }
         AlterTable::ValidateConstraint { .. } | AlterTable::ClusterOn(_) | AlterTable::TuneColumn { .. } => {
             ShareUpdateExclusive
         }

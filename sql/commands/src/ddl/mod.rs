@@ -48,6 +48,7 @@ mod row_calls;
 pub(crate) mod statistics;
 pub(crate) mod trigger;
 pub(crate) mod user_types;
+mod value_space;
 pub(crate) mod views;
 
 use std::rc::Rc;
@@ -100,6 +101,8 @@ pub struct DdlContext<'a> {
     pub(crate) bind: &'a BindSettings,
     /// The newest key format that all instances read.
     pub(crate) key_format_max: u32,
+    /// Whether all instances read long values that are stored outside their rows.
+    pub(crate) allows_long_values: bool,
     /// Whether a coordinator sent the statement. It changes each table of a partition tree separately.
     pub(crate) is_participant: bool,
     pub(crate) notices: Vec<SqlError>,

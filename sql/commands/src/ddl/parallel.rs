@@ -25,7 +25,7 @@ pub(super) async fn try_run(
     deadline: Option<Instant>,
 ) -> Result<bool, Interruption> {
     let Some(table) = ParallelTask::table_of(task) else { return Ok(false) };
-    if read(backend, table, &mut ScanPosition::default(), deadline).await?.1 == Step::Done {
+    if read(backend, (table, None), &mut ScanPosition::default(), deadline).await?.1 == Step::Done {
         return Ok(false);
     }
     let catalog = backend.catalog();
@@ -46,13 +46,13 @@ pub(super) async fn try_run(
 /// Reads the rows of one job, waiting for those that are not in memory.
 async fn read(
     backend: &mut Backend,
-    table: &Table,
+    rows_of: (&Table, Option<&ParallelTask>),
     place: &mut ScanPosition,
     deadline: Option<Instant>,
 ) -> Result<(Batch, Step), Interruption> {
     let (catalog, mut rows) = (backend.catalog(), (Batch::default(), Step::Done));
     let step = |backend: &mut Backend, _: &mut ScanPosition| {
-        rows = backend.run_ddl_step(&catalog, |data| read_rows(&data, table, place))?;
+        rows = backend.run_ddl_step(&catalog, |data| read_rows(&data, rows_of, place))?;
         Ok(Step::Done)
     };
     run_steps(backend, step, deadline).await?;
@@ -91,7 +91,8 @@ impl Driver {
         loop {
             backend.yield_and_check(self.deadline).await?;
             if step == Step::More && !self.workers.is_full() {
-                let ((rows, next), task) = (read(backend, table, &mut place, self.deadline).await?, self.task.clone());
+                let ((rows, next), task) =
+                    (read(backend, (table, Some(&*self.task)), &mut place, self.deadline).await?, self.task.clone());
                 self.workers
                     .submit(rows.bytes(), move |context| task.sample(&rows, context).map(|()| Batch::default()));
                 step = next;
@@ -118,7 +119,8 @@ impl Driver {
             backend.yield_and_check(self.deadline).await?;
             let has_room = runs.bytes() + self.workers.input_bytes() <= limit / MEMORY_DIVISOR;
             if step == Step::More && has_room && !self.workers.is_full() {
-                let ((rows, next), task) = (read(backend, table, place, self.deadline).await?, self.task.clone());
+                let ((rows, next), task) =
+                    (read(backend, (table, Some(&*self.task)), place, self.deadline).await?, self.task.clone());
                 self.workers.submit(rows.bytes(), move |context| task.compute(&rows, context));
                 step = next;
                 continue;

@@ -227,7 +227,7 @@ impl DdlContext<'_> {
                     .iter_mut()
                     .zip(parent.live_columns())
                     .for_each(|(own, (_, of))| own.missing = of.missing.clone());
-                changed.layout = Table::layout_of(&changed.columns);
+                changed.update_layout();
             }
             false => check_same_columns(&parent, &table)?,
         }

@@ -142,7 +142,7 @@ fn relabel_columns(
         let missing = &mut changed.columns[new.column].missing;
         *missing = missing.take().map(|value| relabel(value, new.ty.id));
     }
-    changed.layout = Table::layout_of(&changed.columns);
+    changed.update_layout();
     let table = ddl.edit.put_table(changed).map_err(stop_from_catalog_error)?;
     for index in &old.indexes {
         if columns.iter().any(|new| index.uses(old, new.column) && !new.compares_like(&old.columns[new.column])) {
@@ -162,7 +162,7 @@ fn convert_rows(
 ) -> Result<Arc<Table>, Stop> {
     // The rewrite stores every column, so no missing values remain.
     changed.columns.iter_mut().for_each(|column| column.missing = None);
-    changed.layout = Table::layout_of(&changed.columns);
+    changed.update_layout();
     for at in 0..changed.indexes.len() {
         let mut index = (*changed.indexes[at]).clone();
         index.sort_keys = ddl.catalog().sort_keys_for(&changed, &index);

@@ -18,6 +18,7 @@ use cairn_sql_exec::moved_rows::{BULK_LOAD, MOVED_ROWS};
 use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_short::Stop;
 use cairn_sql_short::foreign_key::is_identical;
+use cairn_sql_short::long_values::fetched;
 use cairn_sql_types::io::send;
 use cairn_sql_types::{Datum, SqlError};
 use cairn_txn::{SpaceId, WriteMark};
@@ -190,7 +191,12 @@ fn next_captured_changes<'a>(
                     shard.get_committed(&active.txn, write.space, write.key, &mut row)?.then_some(row)
                 }
             };
-            let (before, after) = (captured_table.values(before.as_deref()), captured_table.values(write.now));
+            let values = |row: Option<&[u8]>| -> Result<_, Stop> {
+                let (layout, is_captured) = (&captured_table.table.layout, |at| captured_table.columns.contains(&at));
+                let row = row.map(|row| fetched((shard, &active.txn), layout, (write.key, row), &is_captured));
+                Ok(captured_table.values(row.transpose()?.as_deref()))
+            };
+            let (before, after) = (values(before.as_deref())?, values(write.now)?);
             let is_reused = reused.get(&write.space).is_some_and(|keys| keys.contains(write.key));
             if is_reused && before.is_some() && after.is_some() {
                 changes.extend([(captured_table, before, None), (captured_table, None, after)]);

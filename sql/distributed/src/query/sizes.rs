@@ -15,7 +15,8 @@ use cairn_txn::SpaceId;
 use crate::transaction::recovery;
 
 /// Selects the schema, name, row count and size of all user tables and indexes.
-const SIZES: &str = "SELECT nspname, relname, pg_stat_get_live_tuples(c.oid), pg_relation_size(c.oid) \
+const SIZES: &str = "SELECT nspname, relname, pg_stat_get_live_tuples(c.oid), pg_relation_size(c.oid), \
+                     pg_table_size(c.oid) - pg_relation_size(c.oid) \
                      FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace \
                      WHERE relkind IN ('r', 'i') AND c.oid >= 16384";
 
@@ -59,11 +60,11 @@ pub fn analyze_remote_tables<'a>(
 /// Refreshes the cached sizes from all replica sets that store rows of the database.
 pub async fn refresh_remote_sizes(backend: &mut Backend, deadline: Option<Instant>) -> Result<(), SqlError> {
     let catalog = backend.database.catalog();
-    let mut spaces: BTreeMap<(&str, &str, &str), SpaceId> = BTreeMap::new();
+    let mut spaces: BTreeMap<(&str, &str, &str), (SpaceId, Option<SpaceId>)> = BTreeMap::new();
     for table in catalog.tables() {
         let schema = catalog.schema_by_oid(table.schema).map_or("", |schema| &schema.name);
-        let indexes = table.indexes.iter().map(|index| (&*index.name, index.space));
-        for (name, space) in indexes.chain([(&*table.name, table.space)]) {
+        let indexes = table.indexes.iter().map(|index| (&*index.name, (index.space, None)));
+        for (name, space) in indexes.chain([(&*table.name, (table.space, table.value_space()))]) {
             spaces.extend(table.clusters.iter().map(|replica_set| ((&**replica_set, schema, name), space)));
         }
     }
@@ -72,8 +73,10 @@ pub async fn refresh_remote_sizes(backend: &mut Backend, deadline: Option<Instan
         let asked =
             async { recovery::open_admin_session(&backend.core, replica_set, &database).await?.command(SIZES).await };
         for row in backend.interruptible(deadline, asked).await?? {
-            let [Some(schema), Some(name), Some(rows), Some(bytes)] = row.as_slice() else { continue };
-            if let Some(space) = spaces.get(&(replica_set, schema, name)) {
+            let [Some(schema), Some(name), Some(rows), Some(bytes), Some(long)] = row.as_slice() else { continue };
+            if let Some((space, values)) = spaces.get(&(replica_set, schema, name)) {
+                // Only a shard may have a space for long values, if it has rewritten the table.
+                sizes.entry(values.unwrap_or(*space)).or_default().bytes += long.parse().unwrap_or(0);
                 let size = sizes.entry(*space).or_default();
                 size.rows += rows.parse().unwrap_or(0);
                 size.bytes += bytes.parse().unwrap_or(0);

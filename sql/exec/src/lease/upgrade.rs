@@ -123,6 +123,15 @@ pub fn admit_definitions(
         .hint("Upgrade all instances first."))
 }
 
+/// Returns whether new tables may store long values outside their rows. A shard, and a cluster that has only just formed,
+/// have no stored version and go by the reports of their instances.
+#[doc(hidden)]
+pub fn allows_long_values(core: &Core) -> bool {
+    let (versions, feature) = (&core.grantor.versions, Feature::LONG_VALUES);
+    cluster_has(core, feature)
+        || versions.stored.get() == ClusterVersion::default() && versions.instance_without(feature).is_none()
+}
+
 /// Returns the newest key format that the replicas and the lease holders are known to read.
 pub fn common_key_format(core: &Core) -> u32 {
     let formats = [(1, Feature::KEY_FORMAT_2), (2, Feature::COORDINATOR_CONSTRAINTS), (3, Feature::DIGEST_KEYS)];

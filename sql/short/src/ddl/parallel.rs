@@ -16,14 +16,15 @@ use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_types::kernel::EvalContext;
 use cairn_sql_types::{Datum, SqlError, SqlState, guard};
-use cairn_txn::Direction;
 
+use super::Rows;
 use super::batch::{Batch, RecentKeys};
 use super::{BATCH_BYTES, DataContext, STEP, ScanPosition, Step, Task, guard_parent, not_unique, unsupported};
 use crate::api::Stop;
 use crate::eval::{Code, Frame, Source, compile};
 use crate::exec::scan::PREFETCH_KEYS_MAX;
 use crate::inverted::{InvertedIndex, VectorBuild};
+use crate::long_values;
 use crate::partition::{PartitionConstraint, key_space};
 use crate::plan::references::ParentKey;
 use crate::plan::{PlanOptions, Planner, is_volatile};
@@ -50,24 +51,23 @@ enum Work {
     Partition(Box<PartitionConstraint>, Box<Catalog>),
 }
 
-/// Copies the next rows of a table for one job.
-pub fn read_rows(data: &DataContext<'_>, table: &Table, place: &mut ScanPosition) -> Result<(Batch, Step), Stop> {
-    let (mut rows, start) = (Batch::default(), place.clone());
-    let mut cursor = data.shard.scan(data.txn, table.space, start.rest(), Direction::Forward)?;
-    while !rows.is_full(JOB_ROWS) {
-        match cursor.next() {
-            Ok(Some(entry)) => rows.push(entry.key, entry.value),
-            Ok(None) => {
-                let step = place.advance(None, rows.len());
-                return Ok((rows, step));
-            }
-            Err(error) if rows.last_key().is_none() => return Err(error.into()),
-            // The next call meets the error again.
-            Err(_) => break,
-        }
-    }
-    let step = place.advance(rows.last_key().map(<[u8]>::to_vec), rows.len());
-    Ok((rows, step))
+/// Copies the next rows of a table for one job, with the long values that the task reads.
+pub fn read_rows(
+    data: &DataContext<'_>,
+    (table, task): (&Table, Option<&ParallelTask>),
+    place: &mut ScanPosition,
+) -> Result<(Batch, Step), Stop> {
+    read_next(data, Rows::of(table, &|column| task.is_some_and(|task| task.reads(column))), place)
+}
+
+pub(super) fn read_next(
+    data: &DataContext<'_>,
+    rows: Rows<'_>,
+    place: &mut ScanPosition,
+) -> Result<(Batch, Step), Stop> {
+    let (batch, step) = data.read_batch(rows, place, JOB_ROWS)?;
+    let step = place.advance(batch.last_key().filter(|_| step == Step::More).map(<[u8]>::to_vec), batch.len());
+    Ok((batch, step))
 }
 
 impl ParallelTask {
@@ -113,6 +113,18 @@ impl ParallelTask {
             _ => None,
         };
         Ok(work.map(|work| Self { table: table.clone(), work }))
+    }
+
+    /// Returns whether its work on a row may read a column.
+    fn reads(&self, column: usize) -> bool {
+        match &self.work {
+            Work::Index(index) => index.uses(column),
+            Work::Inverted(index) => index.depends_on(column),
+            Work::Vector(build) => build.depends_on(column),
+            Work::ForeignKey(reference) => reference.key.columns.contains(&column),
+            Work::Check(code) => long_values::reads(code, column),
+            Work::Partition(constraint, _) => constraint.may_read(column),
+        }
     }
 
     /// Returns whether an error of this task only means that the serial task must run.
@@ -253,6 +265,7 @@ impl ParallelTask {
     fn report_duplicate(&self, data: &DataContext<'_>, index: &IndexShape, key: &[u8]) -> Result<(), Stop> {
         let mut row = Vec::new();
         data.shard.get(data.txn, self.table.space, key, &mut row)?;
+        long_values::fetch((data.shard, data.txn), &self.table.layout, (key, &mut row), &|column| index.uses(column))?;
         let row = Source::Row { layout: &self.table.layout, key, row: &row };
         Err(not_unique(data.error_context(), &self.table, &index.parts, (&*index.index.name, Some(index)), &row).into())
     }

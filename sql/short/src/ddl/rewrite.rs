@@ -7,9 +7,11 @@ use cairn_sql_binder::tree::{Expr, RelId};
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_types::{Datum, SqlError};
 
+use super::Rows;
 use super::{DataContext, ScanPosition, Step, contains_null, not_unique, put_entries, unsupported};
 use crate::api::Stop;
 use crate::eval::{Code, Frame, Source, compile};
+use crate::long_values::{ALL, reads};
 use crate::row_ids;
 use crate::shape::{IndexRef, TableShape};
 
@@ -41,7 +43,7 @@ pub(super) fn retype_rows(
     let changes = changes.compile()?;
     let (mut key, mut row, mut entry, mut found) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     let mut values: Vec<Datum> = Vec::new();
-    data.each_row(old.space, place, &mut |data, old_key, old_row| {
+    data.each_row(Rows::of(old, ALL), place, &mut |data, old_key, old_row| {
         let source = Source::Row { layout: &old.layout, key: old_key, row: old_row };
         values.clear();
         old.layout.decode_all(old_row, &mut values).map_err(SqlError::from)?;
@@ -75,7 +77,7 @@ pub(super) fn retype_rows(
         }
         row.clear();
         shape.layout.encode(&values, &mut row).map_err(SqlError::from)?;
-        data.shard.put_covered(data.txn, new.space, &key, &row)?;
+        data.put_row(&shape, &key, &row, None)?;
         put_entries(data, &shape, &changed, &key, &mut entry)
     })
 }
@@ -89,8 +91,10 @@ pub(super) fn fill_generated(
     place: &mut ScanPosition,
 ) -> Result<Step, Stop> {
     let values = values.compile()?;
-    let mut new = Vec::new();
-    data.each_row(from, place, &mut |data, key, row| {
+    let (shape, mut new) = (TableShape::new(table, data.catalog), Vec::new());
+    let is_read = |column| values.iter().any(|(_, code)| reads(code, column));
+    // The table keeps its space of long values, so the rows keep their references.
+    data.each_row(Rows { space: from, ..Rows::of(table, &is_read) }, place, &mut |data, key, row| {
         let sources = [Source::Row { layout: &table.layout, key, row }];
         let frame = Frame::new(data.eval, &[], None).with_sources(&sources);
         let mut changes = Vec::with_capacity(values.len());
@@ -103,6 +107,6 @@ pub(super) fn fill_generated(
         }
         new.clear();
         table.layout.patch(row, &changes, &mut new).map_err(SqlError::from)?;
-        Ok(data.shard.put_covered(data.txn, table.space, key, &new)?)
+        data.put_row(&shape, key, &new, Some(row))
     })
 }

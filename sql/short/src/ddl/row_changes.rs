@@ -10,10 +10,12 @@ use cairn_sql_catalog::schema::Table;
 use cairn_sql_types::{Datum, SqlError};
 use cairn_txn::Txn;
 
-use super::parallel::read_rows;
+use super::Rows;
+use super::parallel::read_next;
 use super::{BATCH_ROWS, DataContext, STEP, ScanPosition, Step, put_entries};
 use crate::api::Stop;
 use crate::eval::Source;
+use crate::long_values::{self, ALL};
 use crate::row_ids;
 use crate::shape::{Entry, TableShape};
 
@@ -52,25 +54,28 @@ fn delete_entries(data: &mut DataContext<'_>, shape: &TableShape, key: &[u8], ro
     Ok(())
 }
 
-/// Updates the indexes of `table`, which have the entries of the snapshot of `indexed`. All old entries are deleted
+/// Brings the indexes of `table` from the snapshot of `indexed` to that of `newest`. All old entries are deleted
 /// first, so a unique value can move between rows.
 pub fn update_indexes(
     data: &mut DataContext<'_>,
     table: &Arc<Table>,
-    indexed: &Txn,
+    [indexed, newest]: [&Txn; 2],
     changed: &[ChangedRow],
     place: &mut ScanPosition,
 ) -> Result<Step, Stop> {
     let (shape, mut buffer) = (TableShape::new(table, data.catalog), Vec::new());
+    let is_indexed = |column| shape.is_indexed(column);
     each_position(2 * changed.len(), place, |at| {
         let (key, new) = &changed[at % changed.len()];
         buffer.clear();
         if at < changed.len() {
             if data.shard.get(indexed, table.space, key, &mut buffer)? {
+                long_values::fetch((data.shard, indexed), &table.layout, (key, &mut buffer), &is_indexed)?;
                 delete_entries(data, &shape, key, &buffer)?;
             }
         } else if let Some(row) = new {
-            put_entries(data, &shape, &Source::Row { layout: &table.layout, key, row }, key, &mut buffer)?;
+            let row = long_values::fetched((data.shard, newest), &table.layout, (key, row), &is_indexed)?;
+            put_entries(data, &shape, &Source::Row { layout: &table.layout, key, row: &row }, key, &mut buffer)?;
         }
         Ok(())
     })
@@ -118,10 +123,11 @@ impl Replacement {
                 .extend(remaining.take(BATCH_ROWS).flat_map(|(row, count)| std::iter::repeat_n((None, row), count)));
             return Ok(if self.batch.is_empty() { Step::Done } else { Step::More });
         }
-        let (rows, step) = read_rows(data, table, &mut self.compared)?;
+        let (rows, step) = read_next(data, Rows::of(table, ALL), &mut self.compared)?;
         for (key, row) in rows.iter() {
-            match self.missing.get_mut(row) {
-                Some(1) => drop(self.missing.remove(row)),
+            let whole = long_values::whole((data.shard, data.txn), table, (key, row))?;
+            match self.missing.get_mut(&*whole) {
+                Some(1) => drop(self.missing.remove(&*whole)),
                 Some(count) => *count -= 1,
                 None => self.batch.push((Some(key.to_vec()), row.to_vec())),
             }
@@ -135,12 +141,13 @@ impl Replacement {
         let step = each_position(self.batch.len(), place, |at| match &self.batch[at] {
             (Some(key), row) => {
                 delete_entries(data, &shape, key, row)?;
+                long_values::delete((data.shard, data.txn), &table.layout, (key, row))?;
                 Ok(data.shard.delete_covered(data.txn, table.space, key)?)
             }
             (None, row) => {
                 let mut key = Vec::new();
                 row_ids::encode(data.row_ids.take(data.shard, data.txn, table.space)?, &mut key);
-                data.shard.put_fresh(data.txn, table.space, &key, row)?;
+                data.put_row(&shape, &key, row, None)?;
                 put_entries(data, &shape, &Source::Row { layout: &table.layout, key: &key, row }, &key, &mut Vec::new())
             }
         })?;

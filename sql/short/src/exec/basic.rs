@@ -134,6 +134,21 @@ fn plain_columns(targets: &Expressions) -> Option<(RegisterId, Arc<[usize]>)> {
     Some((usize::from(register?), columns.into()))
 }
 
+/// Copies columns to another register again, if that has failed only for lack of long values.
+#[cold]
+fn project_long_values(
+    (source, output): (RegisterId, RegisterId),
+    columns: &[usize],
+    error: SqlError,
+    cx: &mut Context<'_, '_>,
+) -> Result<(), Stop> {
+    if !cx.fetch_values(source, &|column| columns.contains(&column))? {
+        return Err(error.into());
+    }
+    let [from, to] = cx.state.registers.get_disjoint_mut([source, output]).expect("the registers differ");
+    Ok(to.set_columns(from, columns)?)
+}
+
 impl Operator for Project {
     fn next(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
         if !self.has_row && !self.input.next(cx)? {
@@ -144,7 +159,9 @@ impl Operator for Project {
             Some((source, columns)) => {
                 let [from, to] =
                     cx.state.registers.get_disjoint_mut([*source, self.output]).expect("the registers differ");
-                to.set_columns(from, columns)?;
+                if let Err(error) = to.set_columns(from, columns) {
+                    project_long_values((*source, self.output), columns, error, cx)?;
+                }
             }
             None => self.targets.store(self.output, cx)?,
         }

@@ -98,7 +98,10 @@ impl Evaluator {
     ) -> Result<&mut Vec<Datum>, Stop> {
         for at in range.start + self.values.len()..range.end {
             if let Code::Column { source, column } | Code::TextColumn { source, column } = self.expressions[at].code {
-                cx.state.registers[usize::from(source)].push_column(usize::from(column), &mut self.values)?;
+                let register = &cx.state.registers[usize::from(source)];
+                if let Err(error) = register.push_column(usize::from(column), &mut self.values) {
+                    self.values.push(eval_again(&self.expressions[at].code, error, cx)?);
+                }
             } else if let Code::Const(value) = &self.expressions[at].code {
                 self.values.push(value.clone());
             } else {
@@ -131,7 +134,7 @@ impl Evaluator {
         let expression = &self.expressions[at];
         match expression.has_requests {
             true => self.value_with_requests(at, cx),
-            false => Ok(expression.code.eval(&cx.frame())?),
+            false => expression.code.eval(&cx.frame()).or_else(|error| eval_again(&expression.code, error, cx)),
         }
     }
 
@@ -149,7 +152,13 @@ impl Evaluator {
             let result =
                 if expression.has_calls { cx.state.results.with_log(&mut self.log, evaluate) } else { evaluate() };
             let Some(sub) = cx.state.results.take_request() else {
-                let value = result?;
+                let value = match result {
+                    Ok(value) => value,
+                    Err(error) => {
+                        cx.fetch_operands(&expression.code, error)?;
+                        continue;
+                    }
+                };
                 self.log.clear();
                 self.is_started = false;
                 return Ok(value);
@@ -157,6 +166,14 @@ impl Evaluator {
             self.running = start_subplan(sub, cx)?.then_some(sub);
         }
     }
+}
+
+/// Evaluates an expression without requests again, if it has failed only for lack of a long value.
+#[cold]
+#[inline(never)]
+fn eval_again(code: &Code, error: SqlError, cx: &mut Context<'_, '_>) -> Result<Datum, Stop> {
+    cx.fetch_operands(code, error)?;
+    Ok(code.eval(&cx.frame())?)
 }
 
 /// Discards the result of a subplan if it does not apply to the current outer rows.

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cairn_base::SpaceId;
+use cairn_base::{SpaceId, Timestamp};
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::system::row_cache::read_only_copy;
 use cairn_sql_eval::SubqueryResults;
@@ -85,6 +85,9 @@ pub(crate) struct State {
     pub(crate) remote: Option<Box<crate::write::remote::RemoteWrites>>,
     /// What its scans see.
     pub(crate) view: ReadView,
+    /// The transaction's snapshot when it began.
+    pub(super) first_snapshot: Timestamp,
+    pub(super) value_misses: Option<Box<super::fetch_values::ValueMisses>>,
     /// Whether nested statements have run since it began.
     pub(crate) has_nested: bool,
     /// The catalog with which it began, once it has been suspended.
@@ -138,7 +141,10 @@ pub(super) fn run(
 ) -> Result<Done, Stop> {
     let mut execution = match exec.scratch.execution.take() {
         Some(execution) => execution,
-        None => Box::new(Execution::new(plan, exec.scratch.view.unwrap_or_else(|| exec.txn.current_view()))),
+        None => {
+            let view = exec.scratch.view.unwrap_or_else(|| exec.txn.current_view());
+            Box::new(Execution::new(plan, view, exec.txn.snapshot()))
+        }
     };
     exec.txn.set_view(Some(execution.state.view));
     let result = execution.resume(plan, exec, given, sink);
@@ -153,7 +159,7 @@ pub(super) fn run(
 }
 
 impl Execution {
-    fn new(plan: &OperatorPlan, view: ReadView) -> Self {
+    fn new(plan: &OperatorPlan, view: ReadView, first_snapshot: Timestamp) -> Self {
         let state = State {
             registers: plan.registers.iter().cloned().map(Register::new).collect(),
             results: SubqueryResults::default(),
@@ -163,6 +169,8 @@ impl Execution {
             statement_events: StatementEvents::default(),
             changed: FxHashSet::default(),
             view,
+            first_snapshot,
+            value_misses: None,
             remote: None,
             has_nested: false,
             catalog: None,

@@ -11,7 +11,7 @@ use cairn_sql_binder::NamedLock;
 use cairn_sql_binder::tree::{LockStrength, LockWait};
 use cairn_sql_catalog::partition::ColumnMap;
 use cairn_sql_catalog::schema::Table;
-use cairn_sql_types::Datum;
+use cairn_sql_types::{Datum, SqlError};
 use cairn_txn::{Lock, LockMode, ReadView, Shard, Txn, TxnError, Wait, policy};
 
 use super::register::RegisterId;
@@ -135,8 +135,8 @@ fn check_converted(
 ) -> Result<(), Stop> {
     let mut converted = Vec::new();
     if let Some(row) = read_in_view((shard, txn), view.at_current_snapshot(), map.partition.space, key)? {
-        map.convert(&row, &mut converted)?;
-        if converted == seen {
+        crate::long_values::convert(map, (key, &row), &mut converted)?;
+        if map.parent.layout.tail(&converted).map_err(SqlError::from)?.stored == seen {
             return Ok(());
         }
     }
@@ -183,7 +183,7 @@ impl Operator for LockRows {
                     self.next = None;
                     continue;
                 }
-            } else if let Source::Row { key, row, .. } = cx.state.registers[*register].source() {
+            } else if let Source::Row { layout, key, row } = cx.state.registers[*register].source() {
                 let (table, key) =
                     if lock.table.is_append_relation() { locate(cx.exec.catalog, key)? } else { (&lock.table, key) };
                 // As in PostgreSQL, a cursor also skips a row that its transaction has changed since it was opened.
@@ -195,6 +195,7 @@ impl Operator for LockRows {
                 }
                 if lock.wait == LockWait::SkipLocked || cx.exec.txn.is_ahead_of(&cx.state.view) {
                     let reader = (&*cx.exec.shard, &mut *cx.exec.txn);
+                    let row = layout.tail(row).map_err(SqlError::from)?.stored;
                     match lock.table.is_append_relation() {
                         true => check_converted(reader, cx.state.view, &ColumnMap::new(&lock.table, table), key, row)?,
                         false => check_unchanged(reader, cx.state.view, (table.space, key), Some(row))?,

@@ -158,7 +158,7 @@ impl Materialize {
             self.links[position].usage = Usage::Returned;
             return Ok(());
         }
-        if self.decoded_bytes < DECODED_BYTES_MAX {
+        if self.decoded_bytes < DECODED_BYTES_MAX && !cx.state.registers[table.output].source().has_references() {
             let start = self.decoded.len();
             for column in columns {
                 cx.state.registers[table.output].push_column(*column, &mut self.decoded)?;

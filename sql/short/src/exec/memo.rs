@@ -49,10 +49,9 @@ impl Memo {
         plan: &MemoPlan,
         frame: &RegisterFrame<'_>,
     ) -> Result<Option<SubqueryResult>, SqlError> {
-        if self.results.is_empty() {
+        if self.results.is_empty() || !self.read_key(plan, frame)? {
             return Ok(None);
         }
-        self.read_key(plan, frame)?;
         Ok(self.keys.find(&plan.types, &self.key).and_then(|number| copy(&self.results[number])))
     }
 
@@ -66,8 +65,7 @@ impl Memo {
     ) -> Result<(), SqlError> {
         let is_wanted = units >= UNITS_MIN && self.bytes < BYTES_MAX;
         let Some(result) = is_wanted.then(|| copy(result)).flatten() else { return Ok(()) };
-        self.read_key(plan, frame)?;
-        if self.keys.find_or_insert(&plan.types, &self.key) == self.results.len() {
+        if self.read_key(plan, frame)? && self.keys.find_or_insert(&plan.types, &self.key) == self.results.len() {
             let value = if let SubqueryResult::Value(value) = &result { std::slice::from_ref(value) } else { &[] };
             self.bytes += bytes_of(&self.key) + bytes_of(value);
             self.results.push(result);
@@ -75,12 +73,16 @@ impl Memo {
         Ok(())
     }
 
-    fn read_key(&mut self, plan: &MemoPlan, frame: &RegisterFrame<'_>) -> Result<(), SqlError> {
+    /// Returns `false` if the key has a long value that has not been fetched.
+    fn read_key(&mut self, plan: &MemoPlan, frame: &RegisterFrame<'_>) -> Result<bool, SqlError> {
         self.key.clear();
         for column in &plan.columns {
-            self.key.push(column.eval(frame)?);
+            match column.eval(frame) {
+                Err(error) if crate::long_values::may_lack_value(&error) => return Ok(false),
+                value => self.key.push(value?),
+            }
         }
-        Ok(())
+        Ok(true)
     }
 }
 

@@ -16,6 +16,7 @@ pub(crate) mod evaluator;
 mod execution;
 pub(crate) mod external;
 pub(crate) mod fallback;
+mod fetch_values;
 pub(crate) mod function;
 pub(crate) mod instrument;
 pub(crate) mod join;

@@ -25,6 +25,7 @@ use super::{Context, Node, Operator};
 use crate::api::Stop;
 use crate::build::BranchTemplate;
 use crate::eval::Source;
+use crate::long_values;
 use crate::partition::{PerPartition, append_partition, lock_new_followers, lock_reached, locks_partitions};
 
 /// The units of work of starting a partition's scan. They do not count towards escalation, because the analytics
@@ -156,6 +157,8 @@ struct Running {
     row: Vec<u8>,
     /// The row's values in the merge order.
     sort_key: Vec<Datum>,
+    /// Whether the fetch of a long value for `sort_key` has stopped.
+    is_fetching: bool,
 }
 
 /// Returns the rows of the partitions that remain after pruning.
@@ -237,6 +240,7 @@ impl PartitionAppend {
                     key: Vec::new(),
                     row: Vec::new(),
                     sort_key: Vec::new(),
+                    is_fetching: false,
                 }
             }
         };
@@ -248,6 +252,7 @@ impl PartitionAppend {
 
     fn park(&mut self, mut running: Running) {
         running.operator.rewind();
+        running.is_fetching = false;
         self.idle.insert(running.branch.map.partition.oid, running);
     }
 
@@ -270,6 +275,15 @@ impl PartitionAppend {
 }
 
 impl Running {
+    /// Attaches the long values by which the rows are merged.
+    fn fetch_sort_key(&mut self, plan: &PartitionAppendPlan, cx: &Context<'_, '_>) -> Result<(), Stop> {
+        self.is_fetching = true;
+        let is_key = |column| plan.order.iter().any(|key| key.column == column);
+        long_values::fetch((cx.exec.shard, cx.exec.txn), &plan.table.layout, (&self.key, &mut self.row), &is_key)?;
+        self.is_fetching = false;
+        Ok(())
+    }
+
     /// Reads the next row. All branches share one register, so the row is copied from it.
     fn advance(&mut self, register: RegisterId, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
         let map = &self.branch.map;
@@ -281,7 +295,7 @@ impl Running {
         match cx.state.registers[register].source() {
             Source::Row { key, row, .. } => {
                 self.key.extend_from_slice(key);
-                map.convert(row, &mut self.row)?;
+                long_values::convert(map, (key, row), &mut self.row)?;
             }
             // An index-only scan, whose consumers do not read the key.
             Source::Values(values) => {
@@ -304,9 +318,12 @@ impl Operator for PartitionAppend {
         }
         loop {
             if let Some(running) = &mut self.current {
-                let has_row = running.advance(self.plan.template.register, cx)?;
+                let has_row = running.is_fetching || running.advance(self.plan.template.register, cx)?;
                 if has_row && self.phase == Phase::Appending {
                     break;
+                }
+                if has_row {
+                    running.fetch_sort_key(&self.plan, cx)?;
                 }
                 match self.current.take() {
                     Some(running) if has_row => self.add_head(running)?,

@@ -4,10 +4,14 @@ use std::sync::Arc;
 
 use cairn_sql_eval::RowSource;
 use cairn_sql_types::row::RowLayout;
+use cairn_sql_types::row::long::Tail;
 use cairn_sql_types::{Datum, SqlError, footprint};
+use cairn_txn::{Shard, Txn};
 use smallvec::SmallVec;
 
+use crate::api::Stop;
 use crate::eval::Source;
+use crate::long_values::{self, Wanted};
 
 /// The position of a register in an execution.
 pub(crate) type RegisterId = usize;
@@ -139,6 +143,21 @@ impl Register {
         self.key_length = key_length;
     }
 
+    /// Attaches the wanted long values to a stored row, and returns their bytes. The row's version stays the same.
+    pub(super) fn fetch_values(&mut self, reader: (&Shard, &Txn), wanted: Wanted<'_>) -> Result<usize, Stop> {
+        let Some(layout) = self.layout.as_ref().filter(|_| self.source().has_references()) else { return Ok(0) };
+        let (key, before) = (SmallVec::<[u8; 32]>::from_slice(&self.entry[..self.key_length]), self.entry.len());
+        long_values::fetch_into(reader, layout, &key, (&mut self.entry, self.key_length), wanted)?;
+        Ok(self.entry.len() - before)
+    }
+
+    /// Returns the key and the tail of a stored row that has long values.
+    pub(super) fn tail(&self) -> Option<(&[u8], Tail<'_>)> {
+        let layout = self.layout.as_ref().filter(|_| self.source().has_references())?;
+        let (key, row) = self.entry.split_at(self.key_length);
+        Some((key, layout.tail(row).ok()?))
+    }
+
     /// Changes the layout of stored rows, for a register that the partitions of a table share.
     pub(crate) fn set_layout(&mut self, layout: &Arc<RowLayout>) {
         if !self.layout.as_ref().is_some_and(|own| Arc::ptr_eq(own, layout)) {
@@ -168,6 +187,14 @@ impl RowSource for Register {
 
     fn row_id(&self) -> Result<Datum, SqlError> {
         self.source().row_id()
+    }
+
+    fn document(&self, column: usize) -> Option<(&[u8], &[u8])> {
+        self.source().stored_document(column)
+    }
+
+    fn has_long_value(&self, column: usize) -> bool {
+        self.source().has_long_value(column)
     }
 
     fn partition_row(&self) -> Option<(u32, &[u8])> {

@@ -9,6 +9,7 @@ use super::scan::look_up;
 use super::spans::encode_single;
 use crate::api::{Cells, Done, ExecContext, RowSink, RowView, Stop};
 use crate::eval::{Frame, Source, holds};
+use crate::long_values;
 use crate::plan::SingleRead;
 
 /// Runs the query.
@@ -45,6 +46,9 @@ fn read_in_view(plan: &SingleRead, context: &mut ExecContext<'_>, sink: &mut dyn
     if !is_found {
         return Ok(Done::default());
     }
+    if shape.layout.has_references(&context.scratch.write.old) {
+        fetch_values(plan, context)?;
+    }
     let (key, row) = (&context.scratch.write.key, &context.scratch.write.old);
     let sources = [Source::Row { layout: &shape.layout, key, row }];
     let frame = frame.with_sources(&sources);
@@ -53,4 +57,12 @@ fn read_in_view(plan: &SingleRead, context: &mut ExecContext<'_>, sink: &mut dyn
     }
     sink.row(&RowView { cells: Cells::Computed { targets, frame } })?;
     Ok(Done { rows: 1 })
+}
+
+/// Fetches the long values that the query reads of its row.
+#[inline(never)]
+fn fetch_values(plan: &SingleRead, context: &mut ExecContext<'_>) -> Result<(), Stop> {
+    let is_read = |column| plan.lookup.filter.iter().chain(&plan.targets).any(|code| long_values::reads(code, column));
+    let (buffers, layout) = (&mut context.scratch.write, &plan.lookup.shape.layout);
+    long_values::fetch((context.shard, context.txn), layout, (&buffers.key, &mut buffers.old), &is_read)
 }

@@ -155,9 +155,22 @@ impl RowSampler<'_> {
     fn read(&self, key: &[u8], visit: impl FnOnce(&Source<'_>)) -> Option<()> {
         let mut row = Vec::new();
         if self.source.engine.get(self.source.space, key, Timestamp::MAX, &mut row).ok()? {
+            self.attach_indexed_values(key, &mut row);
             visit(&Source::Row { layout: &self.shape.layout, key, row: &row });
         }
         (self.source.is_wanted)().then_some(())
+    }
+
+    /// Attaches the long values from which indexes are computed. Any other, and one that has just changed, is sampled as
+    /// an unknown value.
+    fn attach_indexed_values(&self, key: &[u8], row: &mut Vec<u8>) {
+        let (Some(space), Ok(tail)) = (self.shape.layout.value_space(), self.shape.layout.tail(row)) else { return };
+        for reference in Vec::from_iter(tail.references().filter(|own| self.shape.is_indexed(own.column))) {
+            let mut stored = Vec::new();
+            if matches!(self.source.engine.get(space, &reference.key(key), Timestamp::MAX, &mut stored), Ok(true)) {
+                drop(reference.attach(&stored, row));
+            }
+        }
     }
 
     fn columns(&self, keys: &[Vec<u8>], rows: f64) -> Option<Vec<Arc<ColumnSample>>> {

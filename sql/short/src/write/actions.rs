@@ -68,6 +68,8 @@ impl MovedRow {
                 change.become_move(row);
             }
         }
+        change.is_observed =
+            change.moved_to.is_some() || from.parent.triggers.iter().any(|own| own.has_transition_tables());
         if !writer.change(change, cx)? {
             return Ok(None);
         }

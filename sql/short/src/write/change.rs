@@ -35,6 +35,8 @@ pub(super) struct Change {
     is_checked: bool,
     /// If the deletion moves the row to another partition, its new version.
     pub(super) moved_to: Option<Vec<Datum>>,
+    /// Whether the caller reads all columns of the old and the new row afterwards.
+    pub(super) is_observed: bool,
     /// The old row, if the table is remote.
     pub(super) remote: Option<Box<RemoteRow>>,
 }
@@ -77,6 +79,7 @@ impl Change {
             stage: Stage::Start,
             is_checked: false,
             moved_to: None,
+            is_observed: false,
             remote: None,
         }
     }
@@ -120,6 +123,7 @@ impl Change {
         if let Some(old) = &self.remote {
             row.extend_from_slice(&old.values[..shape.table.columns.len()]);
         } else if self.lock_and_read(writer, buffers)? {
+            writer.fetch_old(self.table, buffers, crate::long_values::ALL)?;
             shape.layout.decode_all(&buffers.old, &mut row).map_err(cairn_sql_types::SqlError::from)?;
         } else {
             return Ok(None);
@@ -168,13 +172,25 @@ impl Change {
         if read_at == Some(writer.txn.snapshot()) {
             // The scan has recorded only the columns that it needs, but the write depends on the whole row.
             writer.txn.record_read(space, &self.key, None);
-            return Ok(true);
+            return self.fetch_observed(writer, buffers).map(|()| true);
         }
         buffers.old.clear();
-        Ok(match self.origin {
+        let is_found = match self.origin {
             Origin::Action => writer.shard.get_locked(writer.txn, space, &self.key, &mut buffers.old)?,
             _ => writer.shard.get(writer.txn, space, &self.key, &mut buffers.old)?,
-        })
+        };
+        self.fetch_observed(writer, buffers).map(|()| is_found)
+    }
+
+    /// Fetches all long values of the row in the buffers, if triggers or the caller need them.
+    #[inline]
+    fn fetch_observed(&self, writer: &Writer<'_>, buffers: &mut WriteBuffers) -> Result<(), Stop> {
+        let (target, event) = (&writer.schema.tables[self.table], self.event());
+        let is_needed = target.shape.layout.has_references(&buffers.old)
+            && (self.is_observed
+                || Timing::before_row(event, &self.assigned).has_triggers(target, writer.replica)
+                || Timing::after_row(event, &self.assigned).needs_row(target, writer.replica));
+        if is_needed { writer.fetch_old(self.table, buffers, crate::long_values::ALL) } else { Ok(()) }
     }
 }
 

@@ -15,6 +15,7 @@ use super::rows::Writer;
 use crate::api::Stop;
 use crate::deferral::DueReason;
 use crate::eval::Source;
+use crate::long_values::fetch;
 use crate::scratch::WriteBuffers;
 use crate::shape::{Entry, IndexRef};
 
@@ -65,6 +66,7 @@ impl Writer<'_> {
         if !self.shard.get_locked(self.txn, shape.table.space, key, &mut buffers.found)? {
             return Ok(());
         }
+        fetch((self.shard, self.txn), &shape.layout, (key, &mut buffers.found), &|column| own.uses(column))?;
         let row = Source::Row { layout: &shape.layout, key, row: &buffers.found };
         let mut now = Vec::new();
         match own.entry(&row, key, self.context, &mut now)? == Entry::Shared && now == entry {
@@ -102,6 +104,8 @@ impl Writer<'_> {
         let [key, _] = rows.as_slice() else { return Ok(()) };
         buffers.found.clear();
         self.shard.get_locked(self.txn, shape.table.space, key, &mut buffers.found)?;
+        let is_key = |column| shape.indexes[index].uses(column);
+        fetch((self.shard, self.txn), &shape.layout, (key, &mut buffers.found), &is_key)?;
         let row = Source::Row { layout: &shape.layout, key, row: &buffers.found };
         Err(messages::duplicate(self.error_context(), shape, IndexRef::Index(index), &row).into())
     }

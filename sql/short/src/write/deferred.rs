@@ -8,6 +8,7 @@
 //! The write set is scanned in steps, so that the session can yield the core between them. The checks take the same
 //! locks as immediate checks and hold them until the transaction ends, so their results still hold at commit.
 
+use std::borrow::Cow;
 use std::ops::Bound;
 
 use cairn_sql_catalog::Catalog;
@@ -20,8 +21,10 @@ use crate::api::{ExecContext, Stop};
 use crate::ddl::Step;
 use crate::deferral::{Due, DueReason};
 use crate::eval::Source;
+use crate::long_values;
 use crate::plan::{ChildKey, PlanOptions, Planner, WriteSchema};
 use crate::scratch::WriteBuffers;
+use crate::shape::TableShape;
 
 /// Writes checked per step, which takes about a millisecond.
 const STEP_ROWS: usize = 512;
@@ -134,6 +137,16 @@ impl std::fmt::Debug for DueCheck {
     }
 }
 
+/// Returns a row with the long values of these columns.
+fn with_columns<'r>(
+    writer: &Writer<'_>,
+    shape: &TableShape,
+    entry: (&[u8], &'r [u8]),
+    columns: &[usize],
+) -> Result<Cow<'r, [u8]>, Stop> {
+    long_values::fetched((writer.shard, writer.txn), &shape.layout, entry, &|column| columns.contains(&column))
+}
+
 /// Checks that a written row has a referenced row.
 fn check_parent(
     writer: &mut Writer<'_>,
@@ -144,13 +157,15 @@ fn check_parent(
 ) -> Result<(), Stop> {
     let reference = &writer.schema.tables[0].parents[parent];
     let shape = writer.shape(0);
-    let source = Source::Row { layout: &shape.layout, key, row };
+    let row = with_columns(writer, shape, (key, row), &reference.key.columns)?;
+    let source = Source::Row { layout: &shape.layout, key, row: &row };
     let Some(values) = writer.referring(0, &reference.key, &source)? else { return Ok(()) };
     if reference.key.not_valid {
         // A row that predates a NOT VALID constraint is not checked unless its key changed.
         buffers.old.clear();
         if writer.shard.get_committed(writer.txn, shape.table.space, key, &mut buffers.old)? {
-            let before = Source::Row { layout: &shape.layout, key, row: &buffers.old };
+            let before = with_columns(writer, shape, (key, &buffers.old), &reference.key.columns)?;
+            let before = Source::Row { layout: &shape.layout, key, row: &before };
             let old = values_of(&before, &reference.key.columns)?;
             if old.is_some_and(|old| same(shape, &reference.key.columns, &old, &values)) {
                 return Ok(());
@@ -180,11 +195,13 @@ fn check_children(
         return Ok(());
     }
     let columns = &reference.key.target_columns;
-    let Some(old) = values_of(&Source::Row { layout: &shape.layout, key, row: &buffers.old }, columns)? else {
-        return Ok(());
+    let key_of = |row: &[u8]| -> Result<_, Stop> {
+        let row = with_columns(writer, shape, (key, row), columns)?;
+        Ok(values_of(&Source::Row { layout: &shape.layout, key, row: &row }, columns)?)
     };
+    let Some(old) = key_of(&buffers.old)? else { return Ok(()) };
     if let Some(row) = row
-        && let Some(new) = values_of(&Source::Row { layout: &shape.layout, key, row }, columns)?
+        && let Some(new) = key_of(row)?
         && same(shape, columns, &old, &new)
     {
         return Ok(());
@@ -205,7 +222,8 @@ fn check_own_child(
 ) -> Result<(), Stop> {
     let reference = &writer.schema.tables[0].children[child];
     let shape = writer.shape(reference.child);
-    let source = Source::Row { layout: &shape.layout, key, row };
+    let row = with_columns(writer, shape, (key, row), &reference.key.columns)?;
+    let source = Source::Row { layout: &shape.layout, key, row: &row };
     let Some(values) = values_of(&source, &reference.key.columns)? else { return Ok(()) };
     let referenced = reference.types.iter().zip(values).map(|(types, value)| types.referenced(value, writer.context));
     let Some(old) = referenced.collect::<Result<Option<Vec<Datum>>, SqlError>>()? else { return Ok(()) };
@@ -243,6 +261,7 @@ fn check_unique(
     if !writer.shard.get_locked(writer.txn, shape.table.space, row_key, &mut buffers.old)? {
         return Ok(());
     }
+    long_values::fetch((writer.shard, writer.txn), &shape.layout, (row_key, &mut buffers.old), &|at| own.uses(at))?;
     let has_null = {
         let row = Source::Row { layout: &shape.layout, key: row_key, row: &buffers.old };
         own.parts.iter().map(|part| row.column(part.column)).collect::<Result<Vec<_>, _>>()?.iter().any(Datum::is_null)

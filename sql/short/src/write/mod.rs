@@ -28,6 +28,7 @@ mod deferrable_keys;
 mod deferred;
 mod expiry;
 pub(crate) mod messages;
+mod needed_values;
 pub(crate) mod operator;
 pub(crate) mod policies;
 mod references;

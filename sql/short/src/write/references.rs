@@ -31,6 +31,7 @@ use crate::api::Stop;
 use crate::deferral::{Due, DueReason};
 use crate::eval::Source;
 use crate::foreign_key::{cast_exactly, is_identical};
+use crate::long_values::fetched;
 use crate::partition::{key_space, routed_key_space};
 use crate::plan::references::ParentKey;
 use crate::plan::{ChildKey, PlanOptions, Planner};
@@ -404,7 +405,9 @@ impl Writer<'_> {
             let mut cursor = self.shard.scan_locked(self.txn, child.table.space, range, Direction::Forward)?;
             let mut visited = 0;
             while let Some(entry) = cursor.next()? {
-                let row = Source::Row { layout: &child.layout, key: entry.key, row: entry.value };
+                let is_key = |column| reference.key.columns.contains(&column);
+                let row = fetched((self.shard, self.txn), &child.layout, (entry.key, entry.value), &is_key)?;
+                let row = Source::Row { layout: &child.layout, key: entry.key, row: &row };
                 if refers(&row, reference, old, self.context)? {
                     self.shard.constraint_get(self.txn, child.table.space, entry.key, &mut Vec::new())?;
                     keys.push(entry.key.to_vec());

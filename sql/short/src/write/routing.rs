@@ -355,13 +355,14 @@ impl Router {
             }
             self.is_placed = true;
         }
+        let event = if change.values.is_some() || change.moved_to.is_some() { Event::Update } else { Event::Delete };
+        change.is_observed = self.captures(event, cx);
         if !writer.change(change, cx)? {
             return Ok(Routed::Done(false));
         }
         let own = self.partition()?;
-        let event = if change.values.is_some() || change.moved_to.is_some() { Event::Update } else { Event::Delete };
         let old = match &change.remote {
-            _ if !self.captures(event, cx) => None,
+            _ if !change.is_observed => None,
             Some(old) => Some(own.map.to_parent(old.values.clone())),
             None => Some(own.map.decode(&cx.exec.scratch.write.old)?),
         };
@@ -391,7 +392,9 @@ impl Router {
     fn publish(&self, cx: &mut Context<'_, '_>) -> Result<(), SqlError> {
         let (own, mut converted) = (self.partition()?, Vec::new());
         let mut key = match cx.state.registers[self.routing.register].source() {
-            Source::Row { key, row, .. } => own.map.convert(row, &mut converted).map(|()| key.to_vec())?,
+            Source::Row { key, row, .. } => {
+                crate::long_values::convert(&own.map, (key, row), &mut converted).map(|()| key.to_vec())?
+            }
             // The row is remote.
             Source::Values(values) => {
                 let row = own.map.to_parent(values[..own.map.partition.columns.len()].to_vec());

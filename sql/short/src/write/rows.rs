@@ -1,20 +1,21 @@
 //! Inserts, updates and deletes single rows, maintaining their index entries and checking immediate constraints.
 
 use cairn_base::SpaceId;
-use cairn_base::limits::ROW_BYTES_MAX;
 use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::schema::Column;
 use cairn_sql_eval::SubqueryResults;
 use cairn_sql_types::kernel::EvalContext;
-use cairn_sql_types::{Datum, SqlError, SqlState};
+use cairn_sql_types::{Datum, SqlError};
 use cairn_txn::{Blocks, Lock, LockMode, Shard, Txn, Wait, policy};
 
 use super::messages::{self, ErrorContext};
+use super::needed_values::depends_on_changes;
 use super::references::{Event, same, values_of};
 use crate::api::{ExecContext, Stop};
 use crate::capture::Capture;
 use crate::deferral::Deferrals;
 use crate::eval::{Frame, Source};
+use crate::long_values;
 use crate::plan::{Check, WriteSchema, WriteTable};
 use crate::row_ids::{self, RowIds};
 use crate::scratch::WriteBuffers;
@@ -221,7 +222,9 @@ impl<'a> Writer<'a> {
         shape.layout.patch(old, &all, &mut row).map_err(SqlError::from)?;
         let sources = [Source::Row { layout: &shape.layout, key: &[], row: &row }];
         let frame = Frame::new(self.context, self.params, self.subs).with_sources(&sources);
-        for (column, code) in generated {
+        // A row with long values has only those that the changed generated columns read.
+        let recomputes_all = !shape.layout.has_references(old);
+        for (column, code) in generated.iter().filter(|(_, code)| recomputes_all || depends_on_changes(code, changes)) {
             all.push((*column, self.check_domain(&shape.table.columns[*column], code.eval(&frame)?)?));
         }
         Ok(all)
@@ -250,10 +253,11 @@ impl<'a> Writer<'a> {
         }
         buffers.new.clear();
         shape.layout.encode(values, &mut buffers.new).map_err(SqlError::from)?;
-        check_size(&buffers.new)?;
+        let stored =
+            long_values::store((self.shard, self.txn, self.context), shape, (&buffers.key, &buffers.new), None)?;
         match shape.has_row_id() {
-            true => self.shard.put_fresh(self.txn, shape.table.space, &buffers.key, &buffers.new)?,
-            false => self.shard.put(self.txn, shape.table.space, &buffers.key, &buffers.new)?,
+            true => self.shard.put_fresh(self.txn, shape.table.space, &buffers.key, &stored)?,
+            false => self.shard.put(self.txn, shape.table.space, &buffers.key, &stored)?,
         }
         for (at, index) in shape.indexes.iter().enumerate() {
             buffers.entry.clear();
@@ -279,7 +283,7 @@ impl<'a> Writer<'a> {
             index.replace((self.shard, self.txn), self.context, None, Some((&buffers.key[..], &row)))?;
         }
         self.queue_parent_checks(table, &row, None)?;
-        self.capture().row(&mut buffers.capture, &shape.table, None, Some(&buffers.new))
+        self.capture().row(&mut buffers.capture, &shape.table, None, Some((&buffers.key, &buffers.new)))
     }
 
     /// Applies `changes` to the locked row in `buffers.old`, whose key is `buffers.key`. Leaves the new bytes in
@@ -293,6 +297,9 @@ impl<'a> Writer<'a> {
     ) -> Result<(), Stop> {
         let shape = self.shape(table);
         let layout = &shape.layout;
+        if layout.has_references(&buffers.old) {
+            self.fetch_for_update(table, changes, checks, buffers)?;
+        }
         let WriteBuffers { key, old, new, entry, new_entry, found, key_watches, capture, .. } = buffers;
         let with_generated;
         let changes = match self.schema.tables[table].generated.is_empty() {
@@ -304,12 +311,15 @@ impl<'a> Writer<'a> {
         };
         new.clear();
         layout.patch(old, changes, new).map_err(SqlError::from)?;
-        check_size(new)?;
         let before = Source::Row { layout, key, row: old };
         let after = Source::Row { layout, key: &[], row: new };
         let not_null = &self.schema.tables[table].not_null;
         let null = changes.iter().find(|(column, value)| value.is_null() && not_null.contains(column));
-        self.constraints(table, null.map(|(column, _)| *column), checks, after)?;
+        let null = null.map(|(column, _)| *column);
+        if let Err(error) = self.constraints(table, null, checks, after) {
+            let check = |row: &[u8]| self.constraints(table, null, checks, Source::Row { layout, key: &[], row });
+            self.recheck_with_values(table, (key, new), error, &check)?;
+        }
         let changed = |column: usize| changes.iter().any(|(changed, _)| *changed == column);
 
         // A changed primary key moves the row.
@@ -323,9 +333,10 @@ impl<'a> Writer<'a> {
             self.claim(table, IndexRef::Primary, new_key, found, &after)?;
             self.shard.delete(self.txn, shape.table.space, key)?;
         }
-        self.shard.put(self.txn, shape.table.space, new_key, new)?;
+        let stored = long_values::store((self.shard, self.txn, self.context), shape, (new_key, new), Some((key, old)))?;
+        self.shard.put(self.txn, shape.table.space, new_key, &stored)?;
         for (at, index) in shape.indexes.iter().enumerate() {
-            if !moved && !changes.iter().any(|(column, _)| index.depends_on(*column) || index.includes(*column)) {
+            if !moved && !changes.iter().any(|(column, _)| index.uses(*column)) {
                 continue;
             }
             entry.clear();
@@ -372,7 +383,7 @@ impl<'a> Writer<'a> {
                 )?;
             }
         }
-        self.capture().row(capture, &shape.table, Some(old), Some(new))?;
+        self.capture().row(capture, &shape.table, Some((key, old)), Some((new_key, new)))?;
         self.queue_parent_checks(table, &after, Some((&before, moved)))?;
         let is_referenced =
             |column| self.schema.tables[table].children.iter().any(|child| child.key.target_columns.contains(column));
@@ -416,8 +427,12 @@ impl<'a> Writer<'a> {
     #[inline]
     pub(super) fn remove_row(&mut self, table: usize, buffers: &mut WriteBuffers) -> Result<(), Stop> {
         let shape = self.shape(table);
+        if shape.layout.has_references(&buffers.old) {
+            self.fetch_for_delete(table, buffers)?;
+            long_values::delete((self.shard, self.txn), &shape.layout, (&buffers.key, &buffers.old))?;
+        }
         let WriteBuffers { key, old, entry, capture, .. } = buffers;
-        self.capture().row(capture, &shape.table, Some(old), None)?;
+        self.capture().row(capture, &shape.table, Some((key, old)), None)?;
         let row = Source::Row { layout: &shape.layout, key, row: old };
         for (at, index) in shape.indexes.iter().enumerate() {
             entry.clear();
@@ -498,16 +513,5 @@ pub(crate) fn granted(lock: Lock) -> Result<(), Stop> {
         Lock::Granted => Ok(()),
         Lock::Queued(ticket) => Err(Stop::Wait(ticket)),
         Lock::Skipped => Err(SqlError::internal("lock request was skipped without SKIP LOCKED").into()),
-    }
-}
-
-#[inline]
-fn check_size(row: &[u8]) -> Result<(), SqlError> {
-    match row.len() > ROW_BYTES_MAX {
-        true => Err(SqlError::new(
-            SqlState::PROGRAM_LIMIT_EXCEEDED,
-            format!("row is too big: size {}, maximum size {ROW_BYTES_MAX}", row.len()),
-        )),
-        false => Ok(()),
     }
 }

@@ -10,6 +10,7 @@ use super::rows::Writer;
 use crate::api::{Cells, Done, ExecContext, RowSink, RowView, Stop};
 use crate::eval::{Frame, Source, holds};
 use crate::exec::spans::encode_single;
+use crate::long_values::{self, reads};
 use crate::plan::{Lookup, ShortPlan, SingleChange, SingleConflictUpdate, SingleWrite};
 use crate::scratch::WriteBuffers;
 use crate::shape::IndexRef;
@@ -88,6 +89,7 @@ fn write(
             if !find(lookup, *lock, writer, buffers)? {
                 return Ok(None);
             }
+            writer.fetch_old(0, buffers, &|column| plan.values.iter().any(|(_, code)| reads(code, column)))?;
             let mut changes = std::mem::take(&mut buffers.changes);
             let sources = [Source::Row { layout, key: &buffers.key, row: &buffers.old }];
             for (column, value) in &plan.values {
@@ -107,6 +109,8 @@ fn write(
         }
     };
     if written.is_some() && !plan.returning.is_empty() {
+        let is_returned = |column| plan.returning.iter().any(|code| reads(code, column));
+        long_values::fetch((writer.shard, writer.txn), layout, (&buffers.key, &mut buffers.new), &is_returned)?;
         let sources = [Source::Row { layout, key: &buffers.key, row: &buffers.new }];
         let cells = Cells::Computed { targets: &plan.returning, frame: frame.with_sources(&sources) };
         sink.row(&RowView { cells })?;
@@ -175,6 +179,8 @@ fn update_conflicting(
     writer: &mut Writer<'_>,
     buffers: &mut WriteBuffers,
 ) -> Result<Option<RelationCounter>, Stop> {
+    writer
+        .fetch_old(0, buffers, &|column| update.filter.iter().chain(&update.values).any(|code| reads(code, column)))?;
     let existing = Source::Row { layout: &writer.shape(0).layout, key: &buffers.key, row: &buffers.old };
     let sources = [existing, Source::Values(proposed)];
     let frame = Frame::new(writer.context, writer.params, None).with_sources(&sources);
@@ -203,6 +209,7 @@ fn find(lookup: &Lookup, lock: LockMode, writer: &mut Writer<'_>, buffers: &mut 
     if !writer.shard.get(writer.txn, shape.table.space, &buffers.key, &mut buffers.old)? {
         return Ok(false);
     }
+    writer.fetch_old(0, buffers, &|column| lookup.filter.iter().any(|code| reads(code, column)))?;
     let sources = [Source::Row { layout: &shape.layout, key: &buffers.key, row: &buffers.old }];
     Ok(holds(&lookup.filter, &frame.with_sources(&sources))?)
 }

@@ -1,7 +1,10 @@
 //! Row layouts: the position of each column in a table's rows, and encoding and decoding by it.
 
+use cairn_base::SpaceId;
+
 use super::RowError;
 use super::field::Field;
+use super::tail::UPDATES_COLUMN;
 use crate::datum::Datum;
 use crate::ty::Type;
 
@@ -13,6 +16,8 @@ pub(super) const HAS_NULLS: u16 = 0x8000;
 pub(super) const WIDE: u16 = 0x4000;
 /// The header bits that hold the number of columns.
 pub(super) const COUNT_MASK: u16 = 0x3FFF;
+/// Header bit: the tail has references. A layout that has more columns than any table needs it for their number.
+pub(super) const HAS_REFERENCES: u16 = 0x2000;
 
 /// The storage format and position of one column.
 #[derive(Clone, Copy, Debug)]
@@ -32,6 +37,9 @@ pub struct RowLayout {
     pub(super) prefix: Vec<(u32, u32)>,
     /// The value of each column in rows written before it was added.
     missing: Vec<Datum>,
+    /// The header bits that hold the number of columns in this layout.
+    pub(super) count_mask: u16,
+    value_space: Option<SpaceId>,
 }
 
 /// A row with a parsed header, so that several columns can be read without parsing it again.
@@ -72,7 +80,21 @@ impl RowLayout {
             }
             prefix.push((fixed, variable));
         }
-        Self { slots, prefix, missing: vec![Datum::Null; types.len()] }
+        let count_mask = if types.len() < usize::from(HAS_REFERENCES) { HAS_REFERENCES - 1 } else { COUNT_MASK };
+        Self { slots, prefix, missing: vec![Datum::Null; types.len()], count_mask, value_space: None }
+    }
+
+    /// Returns the space of the table's long values, if it has one.
+    #[doc(hidden)]
+    #[inline]
+    pub fn value_space(&self) -> Option<SpaceId> {
+        self.value_space
+    }
+
+    /// Sets the space of the table's long values.
+    #[doc(hidden)]
+    pub fn set_value_space(&mut self, space: Option<SpaceId>) {
+        self.value_space = space;
     }
 
     /// Sets the column's value in rows written before it was added, which is its default at the time of ADD COLUMN.
@@ -160,7 +182,7 @@ impl RowLayout {
     pub fn parts<'a>(&self, row: &'a [u8]) -> Result<Parts<'a>, RowError> {
         let truncated = || RowError::Truncated { column: 0, length: row.len() };
         let head = row.first_chunk::<HEAD>().map(|head| u16::from_le_bytes(*head)).ok_or_else(truncated)?;
-        let columns = usize::from(head & COUNT_MASK);
+        let columns = usize::from(head & self.count_mask);
         let &(fixed_bytes, variables) =
             self.prefix.get(columns).ok_or(RowError::ColumnCount { found: columns, known: self.len() })?;
         let wide = head & WIDE != 0;
@@ -177,7 +199,7 @@ impl RowLayout {
         }
     }
 
-    /// Returns the stored representation of one column.
+    /// Returns the stored representation of one column. A long value that has not been fetched is an error.
     #[inline(always)]
     pub fn stored<'a>(&self, parts: &Parts<'a>, column: usize) -> Result<Stored<'a>, RowError> {
         if column >= parts.columns {
@@ -187,7 +209,10 @@ impl RowLayout {
             };
         }
         if parts.is_null(column) {
-            return Ok(Stored::Null);
+            return match self.has_references(parts.row) {
+                true => Ok(self.attached_value(parts.row, column)?.map_or(Stored::Null, Stored::Bytes)),
+                false => Ok(Stored::Null),
+            };
         }
         let place = self.slots[column];
         match place.width {
@@ -202,7 +227,11 @@ impl RowLayout {
     /// Reads one column.
     pub fn decode_column(&self, row: &[u8], column: usize) -> Result<Datum, RowError> {
         let parts = self.parts(row)?;
-        match (self.stored(&parts, column)?, self.slots[column].field) {
+        let stored = match self.stored(&parts, column) {
+            Ok(stored) => stored,
+            Err(error) => return self.tail_column(row, column, error),
+        };
+        match (stored, self.slots[column].field) {
             (Stored::Bytes(&[a, b, c, d]), Field::Int4) => Ok(Datum::Int4(i32::from_le_bytes([a, b, c, d]))),
             (Stored::Bytes(bytes), Field::Int8) if let Ok(bytes) = bytes.try_into() => {
                 Ok(Datum::Int8(i64::from_le_bytes(bytes)))
@@ -233,7 +262,10 @@ impl RowLayout {
     /// Reads one column of a row whose header is already parsed.
     #[inline]
     pub fn value(&self, parts: &Parts<'_>, column: usize) -> Result<Datum, RowError> {
-        self.decode(self.stored(parts, column)?, column)
+        match self.stored(parts, column) {
+            Ok(stored) => self.decode(stored, column),
+            Err(error) => self.tail_column(parts.row, column, error),
+        }
     }
 
     #[inline]
@@ -252,6 +284,9 @@ impl RowLayout {
 
     /// Returns whether the column is NULL in this row.
     pub fn is_null(&self, row: &[u8], column: usize) -> Result<bool, RowError> {
+        if self.reference(row, column).is_some() {
+            return Ok(false);
+        }
         Ok(match self.stored(&self.parts(row)?, column)? {
             Stored::Null => true,
             Stored::Missing => self.missing[column].is_null(),
@@ -319,6 +354,13 @@ impl RowLayout {
     /// Returns whether both rows store identical bytes in this column. Values that are equal but not identical (`1.0`
     /// and `1.00`, `0.0` and `-0.0`) give `false`.
     pub fn same_bytes(&self, a: &[u8], b: &[u8], column: usize) -> Result<bool, RowError> {
+        if column == UPDATES_COLUMN {
+            return Ok(self.tail(a)?.updates == self.tail(b)?.updates);
+        }
+        let references = (self.reference(a, column), self.reference(b, column));
+        if references != (None, None) {
+            return Ok(references.0 == references.1);
+        }
         Ok(match (self.stored(&self.parts(a)?, column)?, self.stored(&self.parts(b)?, column)?) {
             (Stored::Bytes(a), Stored::Bytes(b)) => a == b,
             (Stored::Null, Stored::Null) | (Stored::Missing, Stored::Missing) => true,
@@ -394,7 +436,7 @@ impl<'a> Parts<'a> {
     }
 
     #[inline]
-    fn end(&self, index: usize) -> usize {
+    pub(super) fn end(&self, index: usize) -> usize {
         let at = self.ends + index * end_width(self.wide);
         match self.wide {
             true => self.row[at..].first_chunk().map_or(0, |end| u32::from_le_bytes(*end) as usize),

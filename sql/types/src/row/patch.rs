@@ -8,10 +8,13 @@ use crate::datum::Datum;
 
 impl RowLayout {
     /// Appends the row `old` with some columns replaced. Unchanged columns are copied as bytes. The new row has all
-    /// columns of the layout, even if the old one had fewer. The last change to a column wins.
+    /// columns of the layout, even if the old one had fewer. The last change to a column wins. The tail is kept.
     pub fn patch(&self, old: &[u8], changes: &[(usize, Datum)], out: &mut Vec<u8>) -> Result<(), RowError> {
         if let Some((column, _)) = changes.iter().find(|(column, _)| *column >= self.len()) {
             return Err(RowError::ColumnCount { found: column + 1, known: self.len() });
+        }
+        if self.has_references(old) {
+            return self.patch_with_references(old, changes, out);
         }
         let start = out.len();
         if self.patch_in_place(old, changes, out)? {
@@ -92,6 +95,7 @@ impl RowLayout {
                 areas.put_end(place.at, out)?;
             }
         }
+        out.extend_from_slice(old.get(parts.columns_end(self)..).unwrap_or_default());
         Ok(())
     }
 }

@@ -58,7 +58,7 @@ fn a_new_slot_waits_for_earlier_writers_and_starts_after_its_snapshot() {
 fn no_definition_hides_a_ctid_range_at_the_snapshot() {
     let (server, mut client) = published(&[]);
     client.ok("insert into t values (1), (100000); create view placed as select ctid as place, id from t;
-        create view page as select id from placed where place < '(1,0)';
+        create view page as select id from placed where place < '(0,9)';
         create view listed as select id from t where ctid = any ('{\"(0,1)\"}'::tid[]);
         create function inlined() returns setof int stable language sql as 'table page';
         create function called() returns setof int language plpgsql as 'begin return query table page; end';
@@ -70,7 +70,7 @@ fn no_definition_hides_a_ctid_range_at_the_snapshot() {
     assert_eq!(client.ok("execute early").text(), "1");
     client.ok(&format!("begin isolation level repeatable read; set transaction snapshot '{snapshot}'; savepoint s"));
     for range in [
-        "select id from placed where place < '(1,0)'",
+        "select id from placed where place < '(0,9)'",
         "table listed",
         "execute early",
         "copy (table page) to stdout",

@@ -30,6 +30,7 @@ impl Target {
         backend.catalog().tables().find_map(|table| {
             let (index, key) = match table.indexes.iter().find(|index| index.space == site.space) {
                 Some(index) => (Some(index.name.to_string()), None),
+                None if table.value_space() == Some(site.space) => (None, None),
                 None if table.space != site.space => return None,
                 None => (None, site.key.as_ref().and_then(|key| shown_primary_key(table, key, &context))),
             };

@@ -56,6 +56,11 @@ impl VectorBuild {
         self.tree.space
     }
 
+    /// Returns whether the entries are computed from this column.
+    pub(crate) fn depends_on(&self, column: usize) -> bool {
+        self.index.depends_on(column)
+    }
+
     /// Offers a row to the sample.
     pub(crate) fn sample(&self, key: &[u8], row: &Source<'_>, context: &EvalContext<'_>) -> Result<(), SqlError> {
         let hash = scatter(key);

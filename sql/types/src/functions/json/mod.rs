@@ -12,6 +12,8 @@ mod compare;
 mod contain;
 mod edit;
 mod get;
+#[doc(hidden)]
+pub mod offsets;
 pub(crate) mod path;
 mod populate;
 pub mod record;

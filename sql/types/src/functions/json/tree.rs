@@ -73,6 +73,16 @@ impl<'a> Reader<'a> {
         Self { text, at: 0 }
     }
 
+    pub(super) fn starting_at(text: &'a str, at: usize) -> Self {
+        Self { text, at }
+    }
+
+    /// Skips white space and returns the position of the next byte.
+    pub(super) fn position(&mut self) -> usize {
+        self.peek();
+        self.at
+    }
+
     /// Skips white space and returns the next byte without consuming it.
     pub(crate) fn peek(&mut self) -> Option<u8> {
         let bytes = self.text.as_bytes();
