@@ -245,8 +245,9 @@ fn answer(client: &mut Client, statement: &Statement, extended: bool) -> String 
         false => client.run_copy(&statement.text, data),
     };
     let mut text = String::new();
-    // PostgreSQL implements the parameters that Cairn only stores.
-    for notice in client.notices.drain(..).filter(|notice| !notice.message.contains("has no effect in Cairn")) {
+    // PostgreSQL implements the parameters that Cairn only stores, and has real system columns.
+    let own = ["has no effect in Cairn", "ctid does not follow the order", "xmin of remote table"];
+    for notice in client.notices.drain(..).filter(|notice| !own.iter().any(|text| notice.message.contains(text))) {
         text += &message("NOTICE", &notice);
     }
     match failure {

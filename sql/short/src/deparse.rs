@@ -53,6 +53,7 @@ impl Names {
             Expr::Const(value, ty) => constant(value, ty.id),
             Expr::Param(index, _) => format!("${}", index + 1),
             Expr::Column(_, cairn_sql_binder::partition::PARTITION_OID_COLUMN, _) => "tableoid".to_owned(),
+            Expr::Column(_, cairn_sql_types::row::UPDATES_COLUMN, _) => "updates".to_owned(),
             Expr::Column(rel, column, _) => self.column(*rel, *column),
             Expr::RowId(_) => "rowid".to_owned(),
             Expr::Call { function, args, .. } => match expr.as_sort_key() {

@@ -35,7 +35,7 @@ impl<'a> Source<'a> {
     pub(crate) fn column(&self, column: usize) -> Result<Datum, SqlError> {
         match self {
             Source::Row { layout, row, .. } => Ok(layout.decode_column(row, column)?),
-            Source::Values(values) => Ok(values[column].clone()),
+            Source::Values(values) => values.get(column).cloned().ok_or_else(lacks_system_column),
             Source::Empty => Ok(Datum::Null),
         }
     }
@@ -86,6 +86,12 @@ impl RowSource for Source<'_> {
             Source::Values(_) => Err(SqlError::internal("row id has not been assigned yet")),
         }
     }
+}
+
+/// Returns the error for a system column of a row that is not stored.
+#[cold]
+pub(crate) fn lacks_system_column() -> SqlError {
+    SqlError::unsupported("xmin of a row that has not been stored")
 }
 
 /// Evaluates an output column. String columns and constants are borrowed instead of copied.

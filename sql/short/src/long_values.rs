@@ -142,17 +142,19 @@ fn inline_values(reader: (&Shard, &Txn), table: &Table, entry: (&[u8], &[u8])) -
 /// Replaces `out` with a partition's row in its parent's format. Its references remember where their values are.
 #[inline]
 pub(crate) fn convert(map: &ColumnMap, (key, row): (&[u8], &[u8]), out: &mut Vec<u8>) -> Result<(), SqlError> {
-    if map.partition.layout.has_references(row) {
-        convert_references(map, (key, row), out)
-    } else {
-        map.convert(row, out)
+    match map.is_identity() && !map.partition.layout.has_references(row) {
+        true => map.convert(row, out),
+        false => convert_with_tail(map, (key, row), out),
     }
 }
 
 #[inline(never)]
-fn convert_references(map: &ColumnMap, (key, row): (&[u8], &[u8]), out: &mut Vec<u8>) -> Result<(), SqlError> {
+fn convert_with_tail(map: &ColumnMap, (key, row): (&[u8], &[u8]), out: &mut Vec<u8>) -> Result<(), SqlError> {
     let (partition, tail) = (&*map.partition, map.partition.layout.tail(row)?);
-    map.convert(&tail.without_references(), out)?;
+    match map.partition.layout.has_references(row) {
+        true => map.convert(&tail.without_references(), out)?,
+        false => map.convert(tail.columns, out)?,
+    }
     let in_parent = |own: Reference| Some((own, map.parent.column(&partition.columns[own.column].name)?.0));
     let pairs = Vec::from_iter(tail.references().filter_map(in_parent));
     let references = Vec::from_iter(pairs.iter().map(|(own, column)| Reference { column: *column, ..*own }));

@@ -51,7 +51,9 @@ impl Block {
 
     /// Returns whether it has all columns that a scan reads.
     pub(crate) fn covers(&self, is_read: &dyn Fn(usize) -> bool) -> bool {
-        self.columns.iter().enumerate().all(|(column, packed)| packed.is_some() || !is_read(column))
+        // The update count follows the cached columns.
+        !is_read(self.columns.len())
+            && self.columns.iter().enumerate().all(|(column, packed)| packed.is_some() || !is_read(column))
     }
 
     /// Returns the position of the row with this key.

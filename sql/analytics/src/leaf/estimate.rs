@@ -62,7 +62,8 @@ const SAMPLE: usize = 1024;
 /// Returns the selectivity of the conditions on a sample, or `None` if it is empty or a condition raises an error.
 fn sampled(table: &Table, parts: &[Arc<Part>], conditions: &[Condition], run: &Run) -> Option<f64> {
     let mut types: Vec<TypeId> = table.columns.iter().map(|column| column.ty.id).collect();
-    types.push(ROW_ID);
+    // The row id and the update count.
+    types.extend([ROW_ID, TypeId::INT8]);
     let wanted = ScanSpec::new(Vec::new(), conditions.to_vec(), None, &types).ok()?;
     let (mut tried, mut passed) = (0, 0);
     for part in parts {

@@ -9,6 +9,7 @@ use cairn_sql_catalog::schema::{Index, Table};
 use cairn_sql_eval::Frame;
 use cairn_sql_eval::row_filter::{FilterValues, RowFilter};
 use cairn_sql_types::Datum;
+use cairn_sql_types::row::UPDATES_COLUMN;
 use cairn_txn::{ColumnReadSet, SnapshotView};
 
 use super::key::{Access, row_key};
@@ -33,6 +34,7 @@ pub(super) fn view_for(table: &Arc<Table>, access: &Access, wanted: &ScanSpec, r
         return Some(view.clone());
     }
     let columns = wanted.columns.iter().chain(&wanted.tested).copied().filter(|column| *column < table.layout.len());
+    let columns = columns.chain(wanted.reads(super::stored::updates_column(table)).then_some(UPDATES_COLUMN));
     let (index, filter) = (access.index.clone(), filter_of(table, wanted, run));
     Some(view.with_columns(Arc::new(ScanReads { table: table.clone(), index, columns: columns.collect(), filter })))
 }

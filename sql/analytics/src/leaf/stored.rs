@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use cairn_base::key::{KeyOrder, KeyReader};
 use cairn_sql_catalog::schema::{Table, TableKey};
-use cairn_sql_types::row::{Parts, Stored};
+use cairn_sql_types::row::{Parts, Stored, UPDATES_COLUMN};
 use cairn_sql_types::{SqlError, SqlState, TypeId};
 use cairn_txn::SnapshotView;
 use datafusion::arrow::array::{
@@ -25,6 +25,11 @@ pub(crate) struct StoredRows {
     bytes: Vec<u8>,
     /// For each row, the offsets of its key, its value and its end.
     places: Vec<[usize; 3]>,
+}
+
+/// Returns the position of the update count among the columns of a table's scan. It follows the row id, if there is one.
+pub(crate) fn updates_column(table: &Table) -> usize {
+    table.columns.len() + usize::from(table.key == TableKey::RowId)
 }
 
 /// Returns the bytes of the long values that a row has in these columns.
@@ -90,6 +95,9 @@ impl Opened<'_> {
     pub(crate) fn column(&self, column: usize, ty: TypeId, rows: &[u32]) -> Result<ArrayRef, SqlError> {
         if column == self.table.columns.len() && matches!(self.table.key, TableKey::RowId) {
             return self.row_ids(rows);
+        }
+        if column == updates_column(self.table) {
+            return self.datums(UPDATES_COLUMN, ty, rows);
         }
         let read = match arrow_type(ty) {
             DataType::Int16 => self.fixed::<Int16Type, 2>(column, rows, i16::from_le_bytes),

@@ -278,7 +278,13 @@ impl Lowerer {
         if table.key == TableKey::RowId {
             columns.push(Type::plain(crate::leaf::source::ROW_ID));
         }
+        columns.extend(self.reads_updates.then_some(Type::plain(TypeId::INT8)));
         let mut plan = self.leaf(Source::Table(table.clone()), rel, &columns)?;
+        if self.reads_updates
+            && let Some(slot) = plan.scope.remove(&Name::Column(rel, columns.len() - 1))
+        {
+            plan.scope.insert(Name::Column(rel, cairn_sql_types::row::UPDATES_COLUMN), slot);
+        }
         for (number, column) in table.columns.iter().enumerate() {
             if let Some(slot) = plan.scope.get_mut(&Name::Column(rel, number)) {
                 slot.nullable = !column.not_null;

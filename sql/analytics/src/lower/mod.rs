@@ -62,6 +62,7 @@ pub(crate) use scope::is_volatile;
 use std::sync::Arc;
 
 use cairn_sql_binder::tree::{Expr as Tree, Query, RelId};
+use cairn_sql_types::row::UPDATES_COLUMN;
 use cairn_sql_types::{SqlError, TypeId, guard};
 use datafusion::common::Column;
 use datafusion::logical_expr::LogicalPlan;
@@ -112,6 +113,8 @@ pub(crate) struct Lowerer {
     taken: Vec<Tree>,
     shared: Vec<subquery::SharedValue>,
     tables: MemoryMode,
+    /// Whether the query reads `xmin`, so that its scans need the update counts.
+    reads_updates: bool,
 }
 
 /// Returns the sorted plan of a top-level query and the types of its columns.
@@ -127,6 +130,7 @@ pub(crate) fn lower(query: &Query, run: &Arc<Run>, tables: MemoryMode) -> Result
         taken: Vec::new(),
         shared: Vec::new(),
         tables,
+        reads_updates: query.any_expr(&mut |expr| expr.any(|part| matches!(part, Tree::Column(_, UPDATES_COLUMN, _)))),
     };
     let lowered = lowerer.query(query, None)?;
     let visible = &lowered.columns[..query.columns.len().min(lowered.columns.len())].to_vec();

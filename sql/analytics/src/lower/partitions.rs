@@ -36,7 +36,8 @@ impl Lowerer {
         let oid_type = Type::plain(TypeId::OID);
         let stored = table.live_columns().map(|(at, column)| (at, column.ty));
         let mut output = Vec::new();
-        for (at, ty) in stored.chain([(PARTITION_OID_COLUMN, oid_type)]) {
+        let updates = self.reads_updates.then_some((cairn_sql_types::row::UPDATES_COLUMN, Type::plain(TypeId::INT8)));
+        for (at, ty) in stored.chain([(PARTITION_OID_COLUMN, oid_type)]).chain(updates) {
             output.push((at, Slot { column: self.fresh_column(), ty, nullable: true }));
         }
         let is_stored = |condition: &Tree| condition.columns().iter().all(|(_, at, _)| *at < table.columns.len());

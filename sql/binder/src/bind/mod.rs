@@ -109,6 +109,8 @@ pub struct Binder<'a> {
     conflict_rel: Option<RelId>,
     /// Whether `ctid` has been referenced, so that conditions may contain comparisons with it.
     uses_ctid: bool,
+    /// The user tables whose `ctid` the statement reads.
+    ctid_tables: Vec<Arc<Table>>,
     /// The relations whose `xmin` the statement reads. A system catalog has no table.
     xmin_tables: Vec<(RelId, Option<Arc<Table>>)>,
     /// The nullable relations without a key that need a presence column for a whole-row reference.
@@ -216,6 +218,7 @@ impl<'a> Binder<'a> {
             folding: true,
             conflict_rel: None,
             uses_ctid: false,
+            ctid_tables: Vec::new(),
             xmin_tables: Vec::new(),
             presence_rels: BTreeSet::new(),
             expanded_rels: BTreeSet::new(),
@@ -273,6 +276,9 @@ impl<'a> Binder<'a> {
             .map_err(|error| cairn_sql_parser::position::in_characters(error, &statement.source))?;
         if !self.xmin_tables.is_empty() {
             expr::xmin::check_uses(self, &mut tree)?;
+        }
+        if !self.ctid_tables.is_empty() {
+            expr::ctid::check_uses(self, &mut tree);
         }
         self.check_temporary_actions(&tree)?;
         from::view::check_restriction(self, &tree)?;

@@ -23,6 +23,7 @@ use cairn_sql_router::sharding::{distribution_columns, encode_as_key, parameter_
 use cairn_sql_short::eval_constant;
 use cairn_sql_types::functions::quote_ident;
 use cairn_sql_types::key::{encode_key, is_indexable};
+use cairn_sql_types::row::UPDATES_COLUMN;
 use cairn_sql_types::{Datum, SqlError, TypeId};
 
 use crate::dml::keyed::row_id;
@@ -96,6 +97,10 @@ pub(crate) async fn fetch_remote_tables(
     let mut columns: BTreeMap<_, BTreeSet<usize>> = BTreeMap::new();
     let mut replica_sets = BTreeSet::new();
     for mention in &left {
+        // The replica of a global table has other update counts than the original.
+        if read.get(&mention.rel).is_some_and(|own| own.contains(&UPDATES_COLUMN)) {
+            return Err(Failure::Move);
+        }
         columns.entry(mention.table.oid).or_default().extend(read.get(&mention.rel).into_iter().flatten());
         // A locked row is identified by its key, and compared with its newest version.
         if locked.contains(&mention.rel) {

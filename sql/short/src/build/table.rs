@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use cairn_sql_binder::tree::{Expr, LockWait, RelId};
-use cairn_sql_types::row::RowLayout;
+use cairn_sql_types::row::{RowLayout, UPDATES_COLUMN};
 use cairn_txn::ColumnReadSet;
 
 use super::grouping::sort_column;
@@ -55,7 +55,8 @@ impl ColumnReadSet for Columns {
 
 /// Returns the read set of these columns, or `None` if they are the whole row.
 pub(crate) fn column_read_set(shape: &TableShape, read: impl Iterator<Item = usize>) -> Option<Arc<dyn ColumnReadSet>> {
-    let mut columns: Vec<usize> = read.filter(|column| *column < shape.layout.len()).collect();
+    let mut columns: Vec<usize> =
+        read.filter(|column| *column < shape.layout.len() || *column == UPDATES_COLUMN).collect();
     columns.sort_unstable();
     columns.dedup();
     (columns.len() < shape.layout.len())

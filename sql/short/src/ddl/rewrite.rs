@@ -77,6 +77,8 @@ pub(super) fn retype_rows(
         }
         row.clear();
         shape.layout.encode(&values, &mut row).map_err(SqlError::from)?;
+        let carried = old.layout.tail(old_row).and_then(|tail| shape.layout.add_updates(&mut row, tail.updates));
+        carried.map_err(SqlError::from)?;
         data.put_row(&shape, &key, &row, None)?;
         put_entries(data, &shape, &changed, &key, &mut entry)
     })

@@ -102,7 +102,9 @@ impl Register {
     pub(crate) fn push_column(&self, column: usize, out: &mut Vec<Datum>) -> Result<(), SqlError> {
         match (self.content, &self.layout) {
             (Content::Stored, Some(layout)) => layout.decode_columns(&self.entry[self.key_length..], &[column], out)?,
-            (Content::Values, _) => out.push(self.values[column].clone()),
+            (Content::Values, _) => {
+                out.push(self.values.get(column).ok_or_else(crate::eval::lacks_system_column)?.clone())
+            }
             _ => out.push(Datum::Null),
         }
         Ok(())

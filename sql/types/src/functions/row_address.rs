@@ -5,8 +5,8 @@
 //! when its `ctid` is first requested. A hash would need no state, but two rows could share it. Each table has its own
 //! numbers, which last for at least an hour after their last use. The binder avoids them where it can compare keys.
 //!
-//! `xmin` is a hash of the row's values. It changes when they do, which is enough for optimistic locking, but it is not
-//! a transaction ID and has no ordering.
+//! `xmin` is a hash of the row's values and of its update count. That is enough for optimistic locking, but it is not a
+//! transaction ID and has no ordering.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};

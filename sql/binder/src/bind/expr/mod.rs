@@ -9,6 +9,7 @@ pub(super) mod call;
 pub(super) mod coerce;
 pub(super) mod collation;
 mod conditional;
+pub(super) mod ctid;
 pub(super) mod current_of;
 pub(super) mod extensions;
 pub(super) mod field_names;

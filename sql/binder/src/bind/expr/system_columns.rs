@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use cairn_sql_catalog::schema::{Oid, Relation, SystemRelation, Table, TableKey};
 use cairn_sql_types::functions::row_address;
+use cairn_sql_types::row::UPDATES_COLUMN;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, resolve};
 
 use crate::bind::from::nullable_rows::{key_mark, null_without_mark};
@@ -97,7 +98,11 @@ pub(super) fn bind_system_column(
         let table = scanned_table(binder, oid, rel);
         binder.xmin_tables.push((rel, table));
     }
-    binder.uses_ctid |= &*name.text == "ctid";
+    if &*name.text == "ctid" {
+        binder.uses_ctid = true;
+        let table = scanned_table(binder, oid, rel);
+        binder.ctid_tables.extend(table);
+    }
     binder.flags.on_core |= is_partitioned && &*name.text == "ctid";
     Ok(found.column.expr)
 }
@@ -233,11 +238,12 @@ pub(crate) fn row_key_exprs(table: &Table, rel: RelId) -> Vec<Expr> {
     }
 }
 
-/// Builds `xmin` as a hash of the row. The first argument is a key column, which distinguishes a row of NULLs from an
+/// Builds `xmin` as a hash of the row and, for a local table, of its update count. The first argument is a key column, which distinguishes a row of NULLs from an
 /// unmatched row of an outer join.
 fn xmin_expr(table: &Table, rel: RelId) -> Expr {
     let mut args: Vec<Expr> = row_key_exprs(table, rel).into_iter().take(1).collect();
     args.extend(table.live_columns().map(|(at, column)| Expr::Column(rel, at, column.ty)));
+    args.extend(table.clusters.is_empty().then(|| Expr::Column(rel, UPDATES_COLUMN, Type::plain(TypeId::INT8))));
     Expr::Call { function: &row_address::VERSION, args, ty: Type::plain(TypeId::XID) }
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use cairn_sql_catalog::policy::PolicyCommand;
 use cairn_sql_catalog::schema::{Table, TableKey};
+use cairn_sql_types::row::UPDATES_COLUMN;
 use cairn_sql_types::{Datum, SqlError};
 
 use super::{SecuredTable, cell_expiry, guard_condition, restrict};
@@ -117,7 +118,7 @@ fn secure_items(
         let is_locked = locking.iter().any(|clause| clause.relations.contains(&rel));
         (read.is_pending, read.is_locked) = (false, is_locked);
         let commands = &[PolicyCommand::Select, PolicyCommand::Update][..1 + usize::from(is_locked)];
-        let is_hidden = |column| matches!(column, ROW_ID_COLUMN | PARTITION_OID_COLUMN);
+        let is_hidden = |column| matches!(column, ROW_ID_COLUMN | PARTITION_OID_COLUMN | UPDATES_COLUMN);
         let reads_row_id = binder.level().uses.iter().any(|(own, column, _)| *own == rel && is_hidden(*column));
         if table.only_expires() && !is_nullable {
             *filter = Some(table.restrict(filter.take(), table.filter(binder, rel, commands)?, rel));
