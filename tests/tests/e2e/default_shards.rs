@@ -168,7 +168,7 @@ fn status_names_a_full_destination_and_a_set_can_be_expelled_during_the_move() {
     add_at_once(&mut cluster, 1);
     cluster.connect(0).ok("create table item (id int primary key, pad text) distributed by (id)");
     wait_until_even(port, "item", 2);
-    cluster.connect(0).ok("insert into item select id, repeat(md5(id::text), 200) from generate_series(1, 3000) id");
+    cluster.connect(0).ok("insert into item select id, repeat(md5(id::text), 60) from generate_series(1, 10000) id");
     let mut third = cluster.another(0);
     third.set_parameter("instance.wal.device", "portable");
     third.set_parameter("instance.wal.segment_bytes", "1M");
@@ -187,8 +187,8 @@ fn status_names_a_full_destination_and_a_set_can_be_expelled_during_the_move() {
     cluster.instances[1].kill();
     wait_until_even(port, "item", 2);
     assert_eq!(
-        ask(port, "select count(*), count(distinct id) from item where pad = repeat(md5(id::text), 200)"),
-        "3000,3000"
+        ask(port, "select count(*), count(distinct id) from item where pad = repeat(md5(id::text), 60)"),
+        "10000,10000"
     );
     assert!(!cluster.status().contains("stopped"));
 }

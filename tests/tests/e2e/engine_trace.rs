@@ -57,7 +57,8 @@ fn bad_requests_are_refused() {
     let mut server = Server::start(&[]);
     let (mut client, path) = (server.connect(), server.data().with_file_name("trace"));
     client.ok("create user ann; grant pg_write_server_files, pg_read_all_data to ann");
-    client.ok("create table t as select repeat(n::text, 1000) from generate_series(1000, 1400) n");
+    client.ok("create table t (v text storage plain)");
+    client.ok("insert into t select repeat(n::text, 1000) from generate_series(1000, 1400) n");
     for (statement, code) in [
         (STOP.to_owned(), "55000"),
         (start(Path::new("relative")), "42602"),

@@ -136,7 +136,7 @@ fn a_segment_that_cannot_be_created_is_named() {
     let mut client = server.connect();
     client.ok("create table filler (body text)");
     faults.arm(&Fault { operation: "unlink", answer: "eio", first: 1, count: 0, pattern: "*/log/prepare.tmp" });
-    let insert = "insert into filler select repeat(md5(n::text), 100) from generate_series(1, 20) n";
+    let insert = "insert into filler select repeat(md5(n::text), 50) from generate_series(1, 40) n";
     assert!((0..1000).any(|_| client.query(insert).is_err()), "the log needed no new segment");
     stopped(&mut server, &faults);
 }

@@ -425,8 +425,8 @@ fn tables_that_exceed_memtx_are_named_and_fit_into_vinyl() {
     assert_eq!(Client::connect_to(server.port(), "disk").unwrap().ok("select count(*) from a").value(), "6000");
     to_disk(&["--abort"]);
 
-    // The check cannot see the size of compressed values.
-    source.ok("truncate a; insert into a select n, repeat(md5(n::text), 200) from generate_series(1, 3000) n");
+    // The check cannot see the size of compressed values. These are too short for Cairn to compress.
+    source.ok("truncate a; insert into a select n, repeat(md5(n::text), 63) from generate_series(1, 9500) n");
     fails(&mut mover(&[]), "do not fit into the memory");
     // Whether or not Cairn can still write, PostgreSQL is relieved.
     mover(&["--abort"]).output().unwrap();
