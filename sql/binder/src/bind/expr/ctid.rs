@@ -57,7 +57,7 @@ fn is_before_end(_: &EvalContext<'_>, args: &[Datum]) -> Result<Datum, SqlError>
         (bits >> 16, bits & 0xffff)
     });
     let pages = if let Datum::Int8(bytes) = size { bytes.unsigned_abs() / PAGE_BYTES } else { 0 };
-    let end_page = end_block + u64::from(end_offset > 0);
+    let end_page = end_block + u64::from(end_offset >= PAGE_ROWS_MAX);
     // `relpages` is always 0, so a tool that trusts it asks for the first page.
     let is_first_page = end_page <= 1 && !(1..PAGE_ROWS_MAX).contains(&end_offset);
     let reported = if is_first_page { 0 } else { pages };
