@@ -170,7 +170,7 @@ impl SpaceCursor {
                     copy_row(bytes, key_len, buffer);
                     rows += 1;
                 }
-            } else if let Some(key) = in_block.filter(|key| key.at <= at) {
+            } else if let Some(key) = in_block.filter(|key| key.is_visible(at)) {
                 copy_block_key(&key, buffer);
                 rows += 1;
             }

@@ -9,7 +9,7 @@ use std::ops::Bound;
 use cairn_engine_api::{Direction, OpenSnapshots, SpaceId, Timestamp};
 
 use crate::art::{RetireList, VersionRef, WriteHandle};
-use crate::blocks::{Block, Change, fits_block};
+use crate::blocks::{Block, Change, Visibility, fits_block};
 use crate::directory::Directory;
 use crate::space::Space;
 use crate::sync::Guard;
@@ -33,15 +33,16 @@ pub(crate) struct Step<'g> {
 }
 
 /// Merges a bounded number of the tree's keys, starting at `from`, into the block that covers it. Does nothing if there
-/// are fewer than `changes_min` and the block cannot be frozen.
+/// are fewer than `changes_min`, counting the block's own garbage, and the block cannot be frozen.
 pub(crate) fn merge_block<'g>(
     space: &Space,
     block: &Block<'g>,
     from: &[u8],
     changes_min: usize,
-    (watermark, snapshots): (Timestamp, Option<&OpenSnapshots>),
+    visibility: Visibility<'_>,
     handle: &mut WriteHandle<'g>,
 ) -> Step<'g> {
+    let Visibility { watermark, snapshots } = visibility;
     let mut step = Step { next: block.upper, work: SEEK_WORK, deferred: 0 };
     let mut walk = space.tree.walk(Bound::Included(from), Direction::Forward, handle.guard);
     let mut changes = Vec::new();
@@ -61,8 +62,10 @@ pub(crate) fn merge_block<'g>(
     if freezable_at.is_some_and(|at| at > watermark) {
         step.deferred += block.len;
     }
-    if changes.len() >= changes_min || freezable_at.is_some_and(|at| at <= watermark) {
-        space.blocks.rewrite(block, &changes, watermark, handle);
+    let garbage = block.deleted_keys().filter(|key| visibility.is_garbage(key)).count();
+    step.deferred += block.deleted_len() - garbage;
+    if changes.len() + garbage >= changes_min || freezable_at.is_some_and(|at| at <= watermark) {
+        space.blocks.rewrite(block, &changes, visibility, handle);
         // Only now: a reader that misses a key in the tree must find the new block.
         changes.iter().for_each(|(key, _)| space.tree.remove(key, handle));
         step.work += block.len;
@@ -150,7 +153,7 @@ impl MergeQueue {
             let Some(space) = directory.find(pass.space, guard) else { continue };
             let block = space.blocks.covering(&pass.from, guard);
             let mut handle = space.handle(retire_list, guard);
-            let step = merge_block(space, &block, &pass.from, 1, (watermark, snapshots), &mut handle);
+            let step = merge_block(space, &block, &pass.from, 1, Visibility { watermark, snapshots }, &mut handle);
             self.debt += step.work;
             pass.deferred += step.deferred;
             if let Some(next) = step.next {

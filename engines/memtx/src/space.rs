@@ -5,7 +5,7 @@ use std::fmt;
 use cairn_engine_api::{OpenSnapshots, SpaceId, SpaceOptions, Timestamp};
 
 use crate::art::{Garbage, RetireList, Tree, TreeReclaimer, WriteHandle};
-use crate::blocks::{Blocks, KeyAndRow};
+use crate::blocks::{Block, Blocks, KeyAndRow, Visibility};
 use crate::dead_ranges::DeadRanges;
 use crate::ledger::{Count, Ledger, SpaceCounts};
 use crate::merge::{is_unseen, merge_block};
@@ -54,7 +54,7 @@ impl Space {
     pub(crate) fn get<'g>(&self, key: &[u8], at: Timestamp, guard: &'g Guard) -> Option<&'g [u8]> {
         match self.tree.find(key, guard).and_then(|newest| newest.visible(at)) {
             Some(version) => version.row(),
-            None => self.blocks.find(key, guard).filter(|found| found.at <= at).map(|found| found.row),
+            None => self.blocks.find(key, guard).filter(|found| found.is_visible(at)).map(|found| found.row),
         }
     }
 
@@ -78,7 +78,7 @@ impl Space {
             return self.tree.put(key, row, at, watermark, handle);
         }
         let old = self.tree.find(key, handle.guard);
-        if old.is_none() && self.blocks.find(key, handle.guard).is_some() {
+        if old.is_none() && self.blocks.find(key, handle.guard).is_some_and(|found| !found.is_deleted()) {
             // The tree counts the key as new.
             self.counts.rows.subtract(1);
         }
@@ -100,12 +100,73 @@ impl Space {
         if self.blocks.is_empty(guard) || self.tree.find(key, guard).is_some() {
             return self.tree.delete(key, at, watermark, handle);
         }
-        if self.blocks.find(key, guard).is_none() {
+        if self.blocks.find(key, guard).is_none_or(|found| found.is_deleted()) {
             return Garbage::None;
         }
         self.tree.insert_tombstone(key, at, handle);
         self.counts.rows.subtract(1);
         Garbage::New
+    }
+
+    /// Deletes strictly ascending keys in their blocks. Calls `left` for the keys that it cannot finish: with `true` for
+    /// those that [`Self::delete`] must delete in the tree, and with `false` for a few that the sweep must visit.
+    pub(crate) fn mark_deleted<'k>(
+        &self,
+        mut keys: &[&'k [u8]],
+        at: Timestamp,
+        buffer: &mut Vec<u8>,
+        handle: &mut WriteHandle<'_>,
+        mut left: impl FnMut(&'k [u8], bool),
+    ) {
+        let guard = handle.guard;
+        while let Some(first) = keys.first() {
+            let block = self.blocks.covering(first, guard);
+            let (own, rest) = keys.split_at(1 + keys[1..].iter().take_while(|key| block.ends_after(key)).count());
+            let (mut deleted, mut count) = (0_u128, block.deleted_len());
+            for &key in own {
+                if self.tree.find(key, guard).is_some() {
+                    left(key, true);
+                } else if let Some(position) =
+                    block.search(key).ok().filter(|at| block.deleted_at(*at) == Timestamp::ZERO)
+                {
+                    (deleted, count) = (deleted | 1 << position, count + 1);
+                    if count.is_multiple_of(swept_changes_min(&block)) {
+                        left(key, false);
+                    }
+                }
+            }
+            if deleted != 0 {
+                self.blocks.mark_deleted(&block, (deleted, at), buffer, handle);
+                self.counts.rows.subtract(deleted.count_ones().into());
+            }
+            keys = rest;
+        }
+    }
+
+    /// Removes the deleted keys of the block that covers `key`, if enough of them are garbage. Returns the timestamp at
+    /// which enough others will be.
+    fn sweep_block(
+        &self,
+        key: &[u8],
+        visibility: Visibility<'_>,
+        work: &mut usize,
+        handle: &mut WriteHandle<'_>,
+    ) -> Option<Timestamp> {
+        let block = self.blocks.covering(key, handle.guard);
+        let (mut garbage, mut newest) = (0, Timestamp::ZERO);
+        for deleted in block.deleted_keys() {
+            garbage += usize::from(visibility.is_garbage(&deleted));
+            newest = newest.max(deleted.deleted_at);
+        }
+        *work += block.deleted_len();
+        let (later, mut remaining) = (block.deleted_len() - garbage, block.len);
+        if garbage > 0 && garbage >= swept_changes_min(&block) {
+            self.blocks.rewrite(&block, &[], visibility, handle);
+            (*work, remaining) = (*work + block.len, block.len - garbage);
+        }
+        let is_own =
+            block.search(key).is_ok_and(|at| block.key(at).is_deleted() && !visibility.is_garbage(&block.key(at)));
+        (is_own || remaining < block.len && later * KEYS_PER_SWEPT_CHANGE >= remaining.max(1)).then_some(newest)
     }
 
     /// Puts strictly ascending keys with short rows directly into blocks. Returns those that must go to the tree
@@ -131,7 +192,7 @@ impl Space {
                 }
             }
             if !changes.is_empty() {
-                self.blocks.rewrite(&block, &changes, watermark, handle);
+                self.blocks.rewrite(&block, &changes, Visibility::from(watermark), handle);
                 self.counts.rows.add(changes.len() as u64);
                 changes.clear();
             }
@@ -152,13 +213,15 @@ impl Space {
         let guard = handle.guard;
         self.dead_ranges.sweep(key, watermark, handle);
         if !self.blocks.is_empty(guard) {
-            let newest = self.tree.find(key, guard)?;
+            let visibility = Visibility::from(watermark);
+            let Some(newest) = self.tree.find(key, guard) else {
+                return self.sweep_block(key, visibility, work, handle);
+            };
             let block = (newest.is_tombstone() && newest.at() <= watermark).then(|| self.blocks.covering(key, guard));
             if let Some(block) = block.filter(|block| block.search(key).is_ok()) {
                 // The tombstone hides a key of the block, so only a merge can remove it.
                 self.tree.trim(key, watermark, handle);
-                let changes_min = block.len.div_ceil(KEYS_PER_SWEPT_CHANGE);
-                *work += merge_block(self, &block, block.lower, changes_min, (watermark, None), handle).work;
+                *work += merge_block(self, &block, block.lower, swept_changes_min(&block), visibility, handle).work;
                 return None;
             }
         }
@@ -178,13 +241,15 @@ impl Space {
         let guard = handle.guard;
         // The queue may have this key because it ends a dead range, which only the sweep removes.
         let dead_range = self.dead_ranges.map.tree.find(key, guard).map(|entry| entry.at());
-        let Some(newest) = self.tree.find(key, guard) else { return dead_range };
+        let visibility = Visibility { watermark, snapshots: Some(snapshots) };
+        let Some(newest) = self.tree.find(key, guard) else {
+            return self.sweep_block(key, visibility, work, handle).max(dead_range);
+        };
         let block = (newest.is_tombstone() && !self.blocks.is_empty(guard)).then(|| self.blocks.covering(key, guard));
         match block.filter(|block| block.search(key).is_ok()) {
             Some(block) if is_unseen(newest, &block, snapshots) => {
                 *work += Tree::prune(newest, snapshots, handle);
-                let changes_min = block.len.div_ceil(KEYS_PER_SWEPT_CHANGE);
-                *work += merge_block(self, &block, block.lower, changes_min, (watermark, Some(snapshots)), handle).work;
+                *work += merge_block(self, &block, block.lower, swept_changes_min(&block), visibility, handle).work;
                 return dead_range;
             }
             // `put` would queue the key again if it found only a tombstone.
@@ -215,6 +280,11 @@ impl Space {
         // they unpin. The old roots are dropped with `trees`, so they cannot be taken twice.
         unsafe { TreeReclaimer::new(&trees.map(|tree| tree.root(unprotected())), Arc::clone(&self.ledger)) }
     }
+}
+
+/// Returns the number of changes for which the sweep rewrites a block.
+fn swept_changes_min(block: &Block<'_>) -> usize {
+    block.len.div_ceil(KEYS_PER_SWEPT_CHANGE)
 }
 
 impl Drop for Space {

@@ -4,6 +4,7 @@ use std::ops::Bound;
 
 use cairn_base::fault;
 use cairn_engine_api::{Direction, EngineError, KeyRange, Op, OpenSnapshots, Persisted, SpaceId, Stamp, Timestamp};
+use smallvec::SmallVec;
 
 use crate::art::{Garbage, History, LENGTH_MAX, RetireList, WriteHandle};
 use crate::blocks::{KeyAndRow, are_many_rows, fits_block};
@@ -39,6 +40,8 @@ const FREE_STEPS_PER_BATCH: usize = 64;
 const FREE_STEPS_PER_INDEX_WRITE: usize = 6;
 /// The maximum work of merging, in keys copied, for the sweep and for the passes in one call of [`Writer::collect`].
 const MERGE_WORK_MAX: usize = 16_384;
+/// Deletes in blocks count as this fraction of a write for merge passes, because the sweep removes most of them.
+const MARKS_PER_INDEX_WRITE: usize = 4;
 /// The number of cursor rounds after which the writer gives up proving that a range is dead.
 const DEAD_RANGE_ROUNDS_MAX: usize = 12;
 
@@ -56,6 +59,8 @@ pub(crate) struct Writer {
     merges: MergeQueue,
     /// The number of index entries written that have not contributed to merging yet.
     index_writes: usize,
+    /// Holds a block while its keys are marked as deleted.
+    block_buffer: Vec<u8>,
     /// The maximum number of keys in an index block.
     block_keys: usize,
     dropped_spaces: DroppedSpaces,
@@ -97,6 +102,7 @@ impl Writer {
             snapshots: None,
             merges: MergeQueue::default(),
             index_writes: 0,
+            block_buffer: Vec::new(),
             block_keys,
             dropped_spaces: DroppedSpaces::default(),
             retire_list: RetireList::new(Arc::clone(&ledger)),
@@ -357,7 +363,12 @@ impl Writer {
         directory: &Directory,
         guard: &Guard,
     ) {
-        for run in ops.chunk_by(|a, b| ascend(a, b, |op| Some(block_entry(op)?.0))) {
+        for run in ops.chunk_by(|a, b| ascend(a, b, |op| Some(block_entry(op)?.0)) || ascend(a, b, deleted_key)) {
+            if let Op::Delete { space, .. } = run[0] {
+                let keys: SmallVec<[&[u8]; 16]> = run.iter().filter_map(deleted_key).collect();
+                self.delete(checked_space(space, directory, guard), &keys, at, watermark, guard);
+                continue;
+            }
             if 2 * run.len() < self.block_keys || block_entry(&run[0]).is_none() {
                 run.iter().for_each(|op| self.perform(op, at, watermark, directory, guard));
                 continue;
@@ -410,9 +421,24 @@ impl Writer {
                 self.write(checked_space(space, directory, guard), key, Some(value), at, watermark, guard);
             }
             Op::Delete { space, key } => {
-                self.write(checked_space(space, directory, guard), key, None, at, watermark, guard);
+                self.delete(checked_space(space, directory, guard), &[key], at, watermark, guard);
             }
         }
+    }
+
+    /// Deletes strictly ascending keys.
+    fn delete(&mut self, space: &Space, keys: &[&[u8]], at: Timestamp, watermark: Timestamp, guard: &Guard) {
+        if space.blocks.is_empty(guard) {
+            return keys.iter().for_each(|key| self.write(space, key, None, at, watermark, guard));
+        }
+        let mut in_tree = SmallVec::<[&[u8]; 16]>::new();
+        let mut handle = space.handle(&mut self.retire_list, guard);
+        space.mark_deleted(keys, at, &mut self.block_buffer, &mut handle, |key, is_in_tree| match is_in_tree {
+            true => in_tree.push(key),
+            false => self.dirty.push(at, space.id, key),
+        });
+        self.count_index_writes(space, (keys.len() - in_tree.len()).div_ceil(MARKS_PER_INDEX_WRITE));
+        in_tree.into_iter().for_each(|key| self.write(space, key, None, at, watermark, guard));
     }
 
     fn publish(&mut self, space: Arc<Space>, directory: &Directory) {

@@ -1,14 +1,16 @@
 //! The memory layout of one index block.
 //!
 //! ```text
-//! +------+-----------+------------+-------+--------+----------+------+------------+
-//! | keys | upper_len | prefix_len | upper | prefix | suffixes | rows | timestamps |
-//! +------+-----------+------------+-------+--------+----------+------+------------+
+//! +------+-----------+------------+---------------+-------+--------+----------+------+------------+-----------+
+//! | keys | upper_len | prefix_len | deletions_len | upper | prefix | suffixes | rows | timestamps | deletions |
+//! +------+-----------+------------+---------------+-------+--------+----------+------+------------+-----------+
 //!   suffixes, rows:  | width | ends (u16) | bytes |
+//!   deletions:       | one bit per key (u128) | the timestamp of each deleted key |, or nothing
 //! ```
 //! The prefix that all keys share is stored once. Suffixes or rows that all have the same `width` need no end offsets.
 //! There is one timestamp if all keys have the same, and otherwise one per key. Any key can be read without decoding
-//! the others, so a block supports binary search and backward scans.
+//! the others, so a block supports binary search and backward scans. Deleting keys copies the block's bytes with a
+//! new last part.
 
 use std::cmp::Ordering;
 
@@ -18,6 +20,7 @@ use crate::art::{VersionRef, common_prefix_len};
 
 /// The `width` of strings that differ in length.
 const VARIABLE: usize = u16::MAX as usize;
+const HEADER_BYTES: usize = 8;
 
 /// A key of a block, in two parts, and its row.
 #[derive(Clone, Copy, Debug)]
@@ -27,9 +30,23 @@ pub(crate) struct BlockKey<'g> {
     pub(crate) row: &'g [u8],
     /// The commit timestamp, or zero if the key is *frozen*: visible to every snapshot.
     pub(crate) at: Timestamp,
+    /// The timestamp of its deletion, or zero.
+    pub(crate) deleted_at: Timestamp,
 }
 
 impl BlockKey<'_> {
+    /// Returns whether the key has been deleted.
+    #[inline]
+    pub(crate) fn is_deleted(&self) -> bool {
+        self.deleted_at != Timestamp::ZERO
+    }
+
+    /// Returns whether a snapshot sees the row, unless it sees a version in the tree.
+    #[inline]
+    pub(crate) fn is_visible(&self, at: Timestamp) -> bool {
+        self.at <= at && (!self.is_deleted() || at < self.deleted_at)
+    }
+
     /// Returns the length of the whole key.
     #[inline]
     pub(crate) fn len(&self) -> usize {
@@ -100,20 +117,74 @@ pub(crate) struct Block<'g> {
     suffixes: Strings<'g>,
     rows: Strings<'g>,
     timestamps: &'g [[u8; 8]],
+    deletions: &'g [u8],
+    /// All bytes before `deletions`.
+    body: &'g [u8],
 }
 
 impl<'g> Block<'g> {
     /// Reads a map entry whose value [`encode`] wrote.
     pub(super) fn of(entry: VersionRef<'g>) -> Self {
-        let (header, rest) = entry.row().and_then(|row| row.split_first_chunk::<6>()).expect("a block has a header");
-        let [len, upper_len, prefix_len] = [0, 2, 4].map(|at| number([header[at], header[at + 1]]));
-        let (upper, rest) = rest.split_at(upper_len);
+        let bytes = entry.row().unwrap_or_default();
+        let header = bytes.first_chunk::<HEADER_BYTES>().expect("a block has a header");
+        let [len, upper_len, prefix_len, deletions_len] = [0, 2, 4, 6].map(|at| number([header[at], header[at + 1]]));
+        let (body, deletions) = bytes.split_at(bytes.len() - deletions_len);
+        let (upper, rest) = body[HEADER_BYTES..].split_at(upper_len);
         let (prefix, rest) = rest.split_at(prefix_len);
         let (suffixes, rest) = Strings::read(rest, len);
         let (rows, timestamps) = Strings::read(rest, len);
         // An upper bound is above some key, so it is never empty.
         let upper = (upper_len > 0).then_some(upper);
-        Self { lower: entry.key(), upper, len, prefix, suffixes, rows, timestamps: timestamps.as_chunks().0 }
+        let timestamps = timestamps.as_chunks().0;
+        Self { lower: entry.key(), upper, len, prefix, suffixes, rows, timestamps, deletions, body }
+    }
+
+    /// Returns one bit for each deleted key, and their timestamps.
+    #[inline]
+    fn deletions(&self) -> (u128, &'g [[u8; 8]]) {
+        self.deletions
+            .split_first_chunk()
+            .map_or((0, &[]), |(bits, rest)| (u128::from_le_bytes(*bits), rest.as_chunks().0))
+    }
+
+    /// Returns the number of deleted keys.
+    #[inline]
+    pub(crate) fn deleted_len(&self) -> usize {
+        self.deletions().1.len()
+    }
+
+    /// Iterates over the deleted keys.
+    pub(crate) fn deleted_keys(&self) -> impl Iterator<Item = BlockKey<'g>> {
+        positions_of(self.deletions().0).map(|position| self.key(position))
+    }
+
+    /// Returns the timestamp of a key's deletion, or zero.
+    #[inline]
+    pub(crate) fn deleted_at(&self, position: usize) -> Timestamp {
+        if self.deletions.is_empty() {
+            return Timestamp::ZERO;
+        }
+        let (bits, times) = self.deletions();
+        let rank = || (bits & ((1 << position) - 1)).count_ones() as usize;
+        Timestamp(if bits >> position & 1 == 1 { u64::from_le_bytes(times[rank()]) } else { 0 })
+    }
+
+    /// Encodes a copy in which the live keys with the bits of `deleted` are deleted at `at`.
+    pub(super) fn encode_with_deleted(&self, deleted: u128, at: Timestamp, out: &mut Vec<u8>) {
+        let (bits, mut times) = self.deletions();
+        out.clear();
+        out.extend_from_slice(self.body);
+        out.extend_from_slice(&(bits | deleted).to_le_bytes());
+        let mut copied = 0;
+        for position in positions_of(deleted) {
+            let rank = (bits & ((1 << position) - 1)).count_ones() as usize;
+            let earlier = times.split_off(..rank - copied).expect("each bit has a timestamp");
+            out.extend_from_slice(earlier.as_flattened());
+            out.extend_from_slice(&at.0.to_le_bytes());
+            copied = rank;
+        }
+        out.extend_from_slice(times.as_flattened());
+        set_deletions_len(self.body.len(), out);
     }
 
     /// Returns whether `key` is below the upper bound.
@@ -125,7 +196,8 @@ impl<'g> Block<'g> {
     #[inline]
     pub(crate) fn key(&self, position: usize) -> BlockKey<'g> {
         let at = Timestamp(u64::from_le_bytes(self.timestamps[position.min(self.timestamps.len() - 1)]));
-        BlockKey { prefix: self.prefix, suffix: self.suffixes.get(position), row: self.rows.get(position), at }
+        let (suffix, row) = (self.suffixes.get(position), self.rows.get(position));
+        BlockKey { prefix: self.prefix, suffix, row, at, deleted_at: self.deleted_at(position) }
     }
 
     /// Returns the position of `key`, or else the position at which it belongs.
@@ -159,6 +231,18 @@ impl<'g> Block<'g> {
         let newest = self.timestamps.iter().map(|at| Timestamp(u64::from_le_bytes(*at))).max();
         newest.filter(|_| self.timestamps.len() > 1)
     }
+}
+
+/// Iterates over the positions of the set bits.
+fn positions_of(bits: u128) -> impl Iterator<Item = usize> {
+    let rests = std::iter::successors(Some(bits), |rest| Some(rest & rest.wrapping_sub(1)));
+    rests.take_while(|rest| *rest != 0).map(|rest| rest.trailing_zeros() as usize)
+}
+
+/// Records in the header that the deletions begin at `start`.
+fn set_deletions_len(start: usize, block: &mut [u8]) {
+    let len = (block.len() - start) as u16;
+    block[HEADER_BYTES - 2..HEADER_BYTES].copy_from_slice(&len.to_le_bytes());
 }
 
 /// Compares suffixes. Their first bytes usually differ, which saves a call of `memcmp`.
@@ -196,7 +280,7 @@ pub(super) fn encode(keys: &[BlockKey<'_>], upper: Option<&[u8]>) -> Vec<u8> {
     let (prefix, upper) = (&first[..common_prefix_len(&first, &last)], upper.unwrap_or_default());
     let row_len = keys.first().map_or(0, |key| key.row.len());
     let mut out = Vec::with_capacity((keys.len() + 1) * (first.len() + row_len + 10));
-    for field in [keys.len(), upper.len(), prefix.len()] {
+    for field in [keys.len(), upper.len(), prefix.len(), 0] {
         put_number(field, &mut out);
     }
     out.extend_from_slice(upper);
@@ -207,5 +291,11 @@ pub(super) fn encode(keys: &[BlockKey<'_>], upper: Option<&[u8]>) -> Vec<u8> {
     keys.iter().filter(|key| !key.row.is_empty()).for_each(|key| out.extend_from_slice(key.row));
     let timestamps = if keys.iter().all(|key| key.at == keys[0].at) { 1 } else { keys.len() };
     keys.iter().take(timestamps).for_each(|key| out.extend_from_slice(&key.at.0.to_le_bytes()));
+    if keys.iter().any(BlockKey::is_deleted) {
+        let (start, deleted) = (out.len(), || keys.iter().enumerate().filter(|(_, key)| key.is_deleted()));
+        out.extend_from_slice(&deleted().fold(0_u128, |bits, (position, _)| bits | 1 << position).to_le_bytes());
+        deleted().for_each(|(_, key)| out.extend_from_slice(&key.deleted_at.0.to_le_bytes()));
+        set_deletions_len(start, &mut out);
+    }
     out
 }

@@ -11,6 +11,7 @@
 //! ```
 //! **Invariants**
 //! * A key in a block counts as older than its versions in the tree. It applies if none of those is visible.
+//! * Deleting a key that only a block has marks it there. A later rewrite removes it.
 //! * The writer publishes a block *before* it removes the merged keys from the tree, and a reader reads the tree
 //!   *before* the blocks. A reader may thus find a key in both, but never in neither.
 //! * Between rewrites, the blocks partition the key space, or there are none. Only the last can be empty.
@@ -22,7 +23,7 @@ mod scan;
 
 use std::ops::Bound;
 
-use cairn_engine_api::{Direction, Timestamp};
+use cairn_engine_api::{Direction, OpenSnapshots, Timestamp};
 
 pub(crate) use block::{Block, BlockKey};
 pub(crate) use scan::BlockScan;
@@ -33,6 +34,7 @@ use crate::sync::Guard;
 
 /// The maximum number of keys in a block. Its fixed costs are then about a byte per key.
 pub(crate) const BLOCK_KEYS: usize = 128;
+const _: () = assert!(BLOCK_KEYS <= u128::BITS as usize, "a block has one bit per deleted key");
 /// The total length of keys and rows above which a block is split.
 const BLOCK_BYTES: usize = 8 << 10;
 /// Longer keys stay in the tree.
@@ -57,6 +59,28 @@ pub(crate) type KeyAndRow<'a> = (&'a [u8], &'a [u8]);
 /// A key and its new timestamp and row, or `None` to remove it.
 pub(crate) type Change<'a> = (&'a [u8], Option<(Timestamp, &'a [u8])>);
 
+/// What the remaining snapshots can see.
+#[derive(Clone, Copy)]
+pub(crate) struct Visibility<'s> {
+    pub(crate) watermark: Timestamp,
+    /// Set while the writer prunes.
+    pub(crate) snapshots: Option<&'s OpenSnapshots>,
+}
+
+impl Visibility<'_> {
+    /// Assumes that every snapshot from `watermark` on is open.
+    pub(crate) fn from(watermark: Timestamp) -> Self {
+        Self { watermark, snapshots: None }
+    }
+
+    /// Returns whether a key is deleted and no snapshot sees its row.
+    #[inline]
+    pub(crate) fn is_garbage(self, key: &BlockKey<'_>) -> bool {
+        let is_unseen = |snapshots: &OpenSnapshots| !snapshots.can_see(key.at, key.deleted_at);
+        key.is_deleted() && (key.deleted_at <= self.watermark || self.snapshots.is_some_and(is_unseen))
+    }
+}
+
 /// The blocks of one space.
 pub(crate) struct Blocks {
     /// The blocks by their lower bounds.
@@ -79,7 +103,7 @@ impl Blocks {
         self.map.is_empty(guard)
     }
 
-    /// Returns the entry of `key`, if a block has it.
+    /// Returns the entry of `key`, if a block has it. It may be deleted.
     #[inline]
     pub(crate) fn find<'g>(&self, key: &[u8], guard: &'g Guard) -> Option<BlockKey<'g>> {
         if self.is_empty(guard) {
@@ -109,24 +133,39 @@ impl Blocks {
         while let Some((first, _)) = changes.first() {
             let block = self.covering(first, handle.guard);
             let (own, rest) = changes.split_at(changes.partition_point(|(key, _)| block.ends_after(key)));
-            self.rewrite(&block, own, watermark, handle);
+            self.rewrite(&block, own, Visibility::from(watermark), handle);
             changes = rest;
         }
     }
 
-    /// Replaces a block, applying strictly ascending changes in its range and freezing keys up to `watermark`. A full
-    /// block is split, and one that has shrunk below a quarter is joined with the next.
+    /// Replaces a block with a copy in which the live keys with the bits of `deleted` are deleted at `at`.
+    pub(crate) fn mark_deleted(
+        &self,
+        block: &Block<'_>,
+        (deleted, at): (u128, Timestamp),
+        buffer: &mut Vec<u8>,
+        handle: &mut WriteHandle<'_>,
+    ) {
+        block.encode_with_deleted(deleted, at, buffer);
+        self.map.put(block.lower, buffer, Timestamp::ZERO, handle);
+    }
+
+    /// Replaces a block, applying strictly ascending changes in its range, removing its garbage and freezing keys up to
+    /// the watermark. A full block is split, and one that has shrunk below a quarter is joined with the next.
     pub(crate) fn rewrite(
         &self,
         block: &Block<'_>,
         changes: &[Change<'_>],
-        watermark: Timestamp,
+        visibility: Visibility<'_>,
         handle: &mut WriteHandle<'_>,
     ) {
         debug_assert!(changes.is_sorted_by(|a, b| a.0 < b.0));
         debug_assert!(changes.iter().all(|(key, _)| block.lower <= *key && block.ends_after(key)));
         let guard = handle.guard;
         let mut keys = changed_keys(block, changes);
+        if block.deleted_len() > 0 {
+            keys.retain(|key| !visibility.is_garbage(key));
+        }
         self.keys.add(keys.len() as u64);
         self.keys.subtract(block.len as u64);
         let is_small = keys.len() < block.len && 4 * keys.len() < self.block_keys && 4 * bytes(&keys) < BLOCK_BYTES;
@@ -134,7 +173,7 @@ impl Blocks {
         if let Some(next) = &next {
             keys.extend((0..next.len).map(|position| next.key(position)));
         }
-        keys.iter_mut().filter(|key| key.at <= watermark).for_each(|key| key.at = Timestamp::ZERO);
+        keys.iter_mut().filter(|key| key.at <= visibility.watermark).for_each(|key| key.at = Timestamp::ZERO);
         let upper = next.map_or(block.upper, |next| next.upper);
         let pieces = self.split(block.lower, &keys);
         // From the highest down, so that the old blocks cover the keys that the new ones do not cover yet.
@@ -197,7 +236,7 @@ fn changed_keys<'a>(block: &Block<'a>, changes: &[Change<'a>]) -> Vec<BlockKey<'
         }
         if let Some((at, row)) = version {
             assert!(fits_block(key, row), "long keys and rows stay in the tree");
-            keys.push(BlockKey { prefix: &[], suffix: key, row, at });
+            keys.push(BlockKey { prefix: &[], suffix: key, row, at, deleted_at: Timestamp::ZERO });
         }
     }
     keys.extend((done..block.len).map(|position| block.key(position)));

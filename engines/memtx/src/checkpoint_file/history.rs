@@ -169,10 +169,13 @@ fn visit_some(
     let range = KeyRange { start: from.as_ref().map(Vec::as_slice), end: Bound::Unbounded };
     let mut keys = 0;
     walk_merged(space, range, Direction::Forward, GROUP_KEYS_MAX, &guard, |head, in_block| {
+        let in_block = in_block.filter(|key| key.at <= newest);
         let goes_on = match (head.and_then(|head| head.visible(newest)), in_block) {
-            (Some(version), _) if version.at() > horizon => visit(version.key(), &versions(version, in_block, horizon)),
-            (None, Some(key)) if horizon < key.at && key.at <= newest => {
-                visit(&key.joined(), &[(key.at, Some(key.row))])
+            (Some(version), _) if version.at() > horizon => {
+                visit(version.key(), &versions(Some(version), in_block, (horizon, newest)))
+            }
+            (None, Some(key)) if key.at > horizon || (horizon < key.deleted_at && key.deleted_at <= newest) => {
+                visit(&key.joined(), &versions(None, in_block, (horizon, newest)))
             }
             _ => true,
         };
@@ -185,13 +188,21 @@ fn visit_some(
 /// A commit timestamp and a row, or `None` for a tombstone.
 type Version<'g> = (Timestamp, Option<&'g [u8]>);
 
-/// Returns a key's versions from `newest` back to the one that is visible at `horizon`.
-fn versions<'g>(newest: VersionRef<'g>, in_block: Option<BlockKey<'g>>, horizon: Timestamp) -> Vec<Version<'g>> {
-    let chain = std::iter::successors(Some(newest), |version| version.older().filter(|_| version.at() > horizon));
+/// Returns a key's versions from the one that is visible at `newest` back to the one that is visible at `horizon`.
+fn versions<'g>(
+    in_tree: Option<VersionRef<'g>>,
+    in_block: Option<BlockKey<'g>>,
+    (horizon, newest): (Timestamp, Timestamp),
+) -> Vec<Version<'g>> {
+    let chain = std::iter::successors(in_tree, |version| version.older().filter(|_| version.at() > horizon));
     let mut versions: Vec<_> = chain.map(|version| (version.at(), version.row())).collect();
-    // During a merge, the block and the tree have the same version.
-    if let Some(key) = in_block.filter(|key| versions.last().is_some_and(|(oldest, _)| *oldest > key.at.max(horizon))) {
-        versions.push((key.at, Some(key.row)));
+    let deletion =
+        in_block.filter(|key| key.is_deleted() && key.deleted_at <= newest).map(|key| (key.deleted_at, None));
+    for (at, row) in deletion.into_iter().chain(in_block.map(|key| (key.at, Some(key.row)))) {
+        // During a merge, the block and the tree have the same version.
+        if versions.last().is_none_or(|(oldest, _)| *oldest > at.max(horizon)) {
+            versions.push((at, row));
+        }
     }
     versions
 }

@@ -53,3 +53,21 @@ fn blocks_are_joined() {
         stage.write_entries(b"", b"ab");
     });
 }
+
+#[test]
+fn keys_are_marked_as_deleted_under_an_older_snapshot() {
+    explore("blocks, mark", || {
+        let mut stage = Stage::with(&[]);
+        stage.write_entries(b"ab", b"");
+        stage.merge();
+        let space = Arc::clone(&stage.space);
+        loom::explore();
+        let reader = loom::thread::spawn(move || assert_eq!(get(&space, b"b", 1, &pin()), Some(Vec::new())));
+        stage.mark_deleted(b"b");
+        stage.reclaim();
+        reader.join().expect("the reader has said why");
+        loom::stop_exploring();
+        assert_eq!(get(&stage.space, b"b", 2, &pin()), None);
+        stage.end();
+    });
+}

@@ -5,6 +5,7 @@ use cairn_engine_api::{Cursor, Direction, KeyRange, OpenSnapshots, SpaceId, Spac
 
 use crate::MEMTX_CODE;
 use crate::art::{History, RetireList, WriteHandle};
+use crate::blocks::Visibility;
 use crate::cursor::SpaceCursor;
 use crate::ledger::Ledger;
 use crate::merge::merge_block;
@@ -68,11 +69,17 @@ impl Stage {
         }
     }
 
+    /// Marks index entries with one-byte keys as deleted in their blocks, at timestamp 2.
+    pub(super) fn mark_deleted(&mut self, keys: &[u8]) {
+        let keys: Vec<&[u8]> = keys.chunks(1).collect();
+        self.with_handle(|space, handle| space.mark_deleted(&keys, Timestamp(2), &mut Vec::new(), handle, |_, _| {}));
+    }
+
     /// Merges the tree's keys into the first block.
     pub(super) fn merge(&mut self) {
         self.with_handle(|space, handle| {
             let block = space.blocks.covering(&[], handle.guard);
-            merge_block(space, &block, &[], 1, (Timestamp(1), None), handle);
+            merge_block(space, &block, &[], 1, Visibility::from(Timestamp(1)), handle);
         });
     }
 
