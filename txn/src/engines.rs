@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cairn_base::{EngineCode, SpaceId, Timestamp};
-use cairn_engine_api::{Cursor, Direction, Engine, EngineError, KeyRange};
+use cairn_engine_api::{Admit, Cursor, Direction, Engine, EngineError, KeyRange};
 
 use crate::retained::Retained;
 
@@ -71,6 +71,15 @@ impl Engines {
     /// Returns the engine with this code.
     pub fn get(&self, code: EngineCode) -> Option<&Arc<dyn Engine>> {
         self.registered(code).map(|entry| &entry.engine)
+    }
+
+    /// Returns the bytes that an engine uses and its memory limit, if it has one.
+    #[doc(hidden)]
+    pub fn memory_use(&self, code: EngineCode) -> Option<(u64, u64)> {
+        match self.get(code)?.capabilities().admission?.admit(u64::MAX) {
+            Admit::Full { used, limit } => Some((used, limit)),
+            _ => None,
+        }
     }
 
     /// Iterates over all engines with their codes, in code order.

@@ -2,6 +2,7 @@
 
 mod misses;
 mod rows;
+mod stalled;
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,9 +11,12 @@ use cairn_base::{SpaceId, Timestamp};
 use cairn_engine_api::{Direction, Engine, EngineError, KeyRange};
 
 pub(crate) use self::misses::Misses;
-use self::rows::{FetchedRanges, FetchedRows};
+use self::rows::FetchedRanges;
+pub(crate) use self::rows::FetchedRows;
+use self::stalled::{CommittedScan, StalledRows};
 use crate::bounds::OwnedRange;
 use crate::locks::TxnId;
+use crate::run::Run;
 use crate::run::deleted_prefix::ScanRequest;
 
 /// A read that missed the cache on a core. [`ReadTask::run`] repeats it on any thread with the engine's blocking
@@ -28,6 +32,9 @@ enum What {
     /// The rows are missing because this part of a distributed transaction is undecided.
     Decision(TxnId),
     Key(Vec<u8>),
+    /// A key whose row the transaction keeps, under this hash of the read.
+    StalledKey(Vec<u8>, u64, Arc<StalledRows>),
+    StalledRange(Box<StalledRange>),
     Keys(Vec<Vec<u8>>),
     Several(Vec<ReadTask>),
     Range {
@@ -37,6 +44,21 @@ enum What {
         /// Receives the rows. Without it, they are discarded.
         output: Option<Arc<FetchedRanges>>,
     },
+}
+
+/// A scan whose first rows the transaction keeps.
+struct StalledRange {
+    range: OwnedRange,
+    direction: Direction,
+    /// The rows that the scan has passed before its miss.
+    passed: usize,
+    /// The records in the snapshot that write to the range, and that the engine has not applied.
+    unapplied: Vec<Arc<Run>>,
+    /// The hash of the read.
+    read: u64,
+    output: Arc<StalledRows>,
+    /// Receives the rows too, for the scan's next batches.
+    recent: Arc<FetchedRanges>,
 }
 
 impl ReadTask {
@@ -110,6 +132,12 @@ impl ReadTask {
         Self { engine, space, at, what: What::Several(others) }
     }
 
+    /// Returns a task that reads the same rows as this one and as `wider`, which includes this one's first key.
+    #[doc(hidden)]
+    pub fn widen_to(self, wider: Self) -> Self {
+        if matches!(self.what, What::Key(_)) { wider } else { self.with_others(vec![wider]) }
+    }
+
     /// Returns the space that the task reads.
     pub fn space(&self) -> SpaceId {
         self.space
@@ -124,6 +152,13 @@ impl ReadTask {
                 let mut row = Vec::new();
                 Ok(usize::from(self.engine.get(self.space, key, self.at, &mut row)?))
             }
+            What::StalledKey(key, read, output) => {
+                let fetched = FetchedRows::read_key(&*self.engine, self.space, key, self.at)?;
+                let rows = fetched.len();
+                output.insert(*read, Arc::new(fetched));
+                Ok(rows)
+            }
+            What::StalledRange(stalled) => self.run_stalled(stalled),
             What::Keys(keys) => {
                 let rows = self.engine.load_keys(self.space, keys, self.at)?;
                 // In a small cache, the others can evict the first row, which the reader is waiting for.
@@ -137,9 +172,10 @@ impl ReadTask {
                 if let Some(output) = output {
                     let scan =
                         ScanRequest { space: self.space, range: range.as_range(), direction: *direction, at: self.at };
-                    let fetched = FetchedRows::read(&*self.engine, scan, *rows_max)?;
+                    let mut cursor = self.engine.scan(self.space, scan.range, self.at, *direction)?;
+                    let fetched = FetchedRows::read(&mut *cursor, scan, 0..*rows_max)?;
                     let rows = fetched.count_if_enough(needed);
-                    output.insert(fetched);
+                    output.insert(Arc::new(fetched));
                     if let Some(rows) = rows {
                         return Ok(rows);
                     }
@@ -153,6 +189,18 @@ impl ReadTask {
                 Ok(rows)
             }
         }
+    }
+
+    fn run_stalled(&self, stalled: &StalledRange) -> Result<usize, EngineError> {
+        let StalledRange { range, direction, passed, unapplied, read, output, recent } = stalled;
+        let scan = ScanRequest { space: self.space, range: range.as_range(), direction: *direction, at: self.at };
+        let mut cursor = CommittedScan::open(&*self.engine, unapplied, scan)?;
+        // A scan that starts again after each miss must still take few fetches.
+        let rows_min = passed + passed / 2 + 1;
+        let fetched = Arc::new(FetchedRows::read(&mut cursor, scan, rows_min..rows_min + Self::ROWS_AHEAD)?);
+        recent.insert(Arc::clone(&fetched));
+        output.insert(*read, Arc::clone(&fetched));
+        Ok(fetched.len())
     }
 
     /// Returns the number of rows read.
@@ -170,10 +218,10 @@ impl fmt::Debug for ReadTask {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let what = match &self.what {
             What::Decision(_) => "decision",
-            What::Key(_) => "key",
+            What::Key(_) | What::StalledKey(..) => "key",
             What::Keys(_) => "keys",
             What::Several(_) => "several reads",
-            What::Range { .. } => "range",
+            What::Range { .. } | What::StalledRange(_) => "range",
         };
         write!(f, "ReadTask({what} of {:?} at {})", self.space, self.at.0)
     }

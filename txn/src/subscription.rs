@@ -1,7 +1,7 @@
 //! Change subscriptions. They deliver the committed writes of some spaces to a transaction on the same core, which uses
 //! them to copy those spaces while they are in use.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
@@ -25,9 +25,17 @@ pub struct ChangeSubscription {
 struct Pending {
     spaces: Vec<SpaceId>,
     records: RefCell<VecDeque<(Timestamp, Arc<[u8]>)>>,
+    /// Their total size.
+    bytes: Cell<usize>,
 }
 
 impl ChangeSubscription {
+    /// Returns the size of the records that it retains.
+    #[doc(hidden)]
+    pub fn backlog_bytes(&self) -> usize {
+        self.pending.bytes.get()
+    }
+
     /// Passes the next writes to `each` as space, key and row, where `None` is a deletion. Examines at most `most`
     /// operations and returns whether none remain. If `each` fails, the next call repeats that write.
     pub fn follow<E>(
@@ -57,6 +65,7 @@ impl ChangeSubscription {
             }
             self.place = next;
             if next.is_none() {
+                self.pending.bytes.update(|bytes| bytes - record.len());
                 records.pop_front();
             }
         }
@@ -70,7 +79,7 @@ pub(crate) struct Subscriptions(Vec<Weak<Pending>>);
 
 impl Subscriptions {
     pub(crate) fn begin(&mut self, spaces: Vec<SpaceId>) -> ChangeSubscription {
-        let pending = Rc::new(Pending { spaces, records: RefCell::default() });
+        let pending = Rc::new(Pending { spaces, records: RefCell::default(), bytes: Cell::new(0) });
         self.0.push(Rc::downgrade(&pending));
         ChangeSubscription { pending, place: None }
     }
@@ -81,6 +90,7 @@ impl Subscriptions {
         for pending in self.0.iter().filter_map(Weak::upgrade) {
             if record::ops(record).any(|(_, op)| pending.spaces.contains(&op.space())) {
                 pending.records.borrow_mut().push_back((at, record.clone()));
+                pending.bytes.update(|bytes| bytes + record.len());
             }
         }
         !self.0.is_empty()

@@ -74,7 +74,7 @@ pub(crate) enum Registered {
     No,
     /// Taken at the newest commit. The window retains all later commits for validation.
     Tracked,
-    /// Taken at the durable timestamp.
+    /// Taken at the durable timestamp, or fixed for a READ ONLY transaction. The window does not reach back to it.
     Plain,
     /// Taken in the past, and pinned. It never changes.
     Past,

@@ -203,6 +203,10 @@ impl Engine for TracedEngine {
         self.inner.io_stats()
     }
 
+    fn estimate_rows(&self, space: SpaceId) -> u64 {
+        self.inner.estimate_rows(space)
+    }
+
     fn memory_usage(&self) -> Vec<(&'static str, u64)> {
         self.inner.memory_usage()
     }

@@ -43,8 +43,9 @@ pub(crate) fn open_stored(
 }
 
 /// Counts a space's current rows, up to `max`. Stops early if more than `max` obsolete entries lie between two rows.
-pub(crate) fn count(store: &Store, number: Number, max: u64) -> u64 {
-    let mut options = Depth::Disk.options(Timestamp::MAX);
+/// Also returns whether it has stopped early.
+pub(crate) fn count(store: &Store, number: Number, max: u64, depth: Depth) -> (u64, bool) {
+    let mut options = depth.options(Timestamp::MAX);
     options.set_max_skippable_internal_keys(max);
     let mut iterator = between(store, number.start(), number.end(), options);
     iterator.seek_to_first();
@@ -53,7 +54,7 @@ pub(crate) fn count(store: &Store, number: Number, max: u64) -> u64 {
         rows += 1;
         iterator.next();
     }
-    rows
+    (rows, iterator.status().is_err())
 }
 
 /// Implements [`cairn_engine_api::Engine::visit_changes`].

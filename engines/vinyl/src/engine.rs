@@ -28,6 +28,8 @@ use crate::store::{ReadCounters, Store, Writing};
 
 /// A space with fewer rows than this is counted instead of estimated.
 const COUNTED_ROWS: u64 = 1000;
+/// The least estimate for such a space while it is not in memory.
+const UNCOUNTED_ROWS: u64 = 100;
 
 /// The LSM engine. See the crate documentation for the model.
 pub struct Vinyl {
@@ -106,7 +108,7 @@ impl Vinyl {
     }
 
     /// Returns the counters of one space, estimated from its share of the files.
-    fn space_stats(&self, number: Number, all: EngineStats, spaces: usize) -> EngineStats {
+    fn space_stats(&self, number: Number, all: EngineStats, spaces: usize, depth: Depth) -> EngineStats {
         let (start, end) = (number.start(), number.end());
         let bytes = self.store.db.get_approximate_sizes(&[rocksdb::Range::new(&start, &end)])[0];
         let sst_bytes = self.store.number(LIVE_SST_FILES_SIZE);
@@ -115,7 +117,10 @@ impl Vinyl {
         let share = |count: u64| (u128::from(count) * u128::from(part)).div_ceil(u128::from(whole.max(1))) as u64;
         // The estimate has block granularity and omits memtables, so count small spaces exactly.
         let rows = match share(all.rows) {
-            rows if rows < COUNTED_ROWS => cursor::count(&self.store, number, COUNTED_ROWS),
+            rows if rows < COUNTED_ROWS => match cursor::count(&self.store, number, COUNTED_ROWS, depth) {
+                (counted, true) if depth == Depth::Memory => counted.max(rows).max(UNCOUNTED_ROWS),
+                (counted, _) => counted,
+            },
             rows => rows,
         };
         EngineStats {
@@ -333,9 +338,17 @@ impl Engine for Vinyl {
         let all = self.all_stats(spaces);
         match number {
             None => all,
-            Some(Ok(number)) => self.space_stats(number, all, spaces),
+            Some(Ok(number)) => self.space_stats(number, all, spaces, Depth::Disk),
             Some(Err(_)) => EngineStats::default(),
         }
+    }
+
+    fn estimate_rows(&self, space: SpaceId) -> u64 {
+        let (spaces, number) = {
+            let catalog = self.store.catalog();
+            (catalog.live().len(), catalog.find(space))
+        };
+        number.map_or(0, |number| self.space_stats(number, self.all_stats(spaces), spaces, Depth::Memory).rows)
     }
 
     fn spaces(&self) -> Option<Vec<(SpaceId, SpaceOptions)>> {

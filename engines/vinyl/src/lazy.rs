@@ -182,6 +182,10 @@ impl Engine for LazyVinyl {
         self.started.get().map(|vinyl| vinyl.stats(space)).unwrap_or_default()
     }
 
+    fn estimate_rows(&self, space: SpaceId) -> u64 {
+        self.started.get().map_or(0, |vinyl| vinyl.estimate_rows(space))
+    }
+
     fn spaces(&self) -> Option<Vec<(SpaceId, SpaceOptions)>> {
         match self.started.get() {
             Some(vinyl) => vinyl.spaces(),

@@ -154,7 +154,7 @@ struct Sampler<'a> {
 
 impl Sampler<'_> {
     fn count(&self, space: SpaceId) -> u64 {
-        self.engines.get(space.engine()).map_or(0, |engine| engine.stats(Some(space)).rows)
+        self.engines.get(space.engine()).map_or(0, |engine| engine.estimate_rows(space))
     }
 
     /// Reads up to `count` entries. Returns `None` if they are not in memory.

@@ -1,6 +1,6 @@
 //! Rows that a fetch returns to its transaction, so that the retry does not depend on the engine's cache.
 
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use cairn_base::limits::MIB;
@@ -21,10 +21,10 @@ const BYTES_MAX: usize = 4 * MIB;
 pub(super) struct FetchedRanges(Mutex<Vec<Arc<FetchedRows>>>);
 
 impl FetchedRanges {
-    pub(super) fn insert(&self, rows: FetchedRows) {
+    pub(super) fn insert(&self, rows: Arc<FetchedRows>) {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|old| !old.ends_like(rows.space, rows.range.as_range(), rows.direction));
-        all.insert(0, Arc::new(rows));
+        all.insert(0, rows);
         all.truncate(SCANS_MAX);
     }
 
@@ -47,10 +47,13 @@ pub(crate) struct FetchedRows {
 }
 
 impl FetchedRows {
-    /// Reads up to `rows_max` rows with a blocking scan.
-    pub(super) fn read(engine: &dyn Engine, scan: ScanRequest<'_>, rows_max: usize) -> Result<Self, EngineError> {
+    /// Reads from a blocking cursor of `scan`: at least `wanted.start` rows, and up to `wanted.end` if they are small.
+    pub(super) fn read(
+        cursor: &mut dyn Cursor,
+        scan: ScanRequest<'_>,
+        wanted: Range<usize>,
+    ) -> Result<Self, EngineError> {
         let ScanRequest { space, range, direction, at } = scan;
-        let mut cursor = engine.scan(space, range, at, direction)?;
         let (mut bytes, mut rows) = (Vec::new(), Vec::new());
         let is_complete = loop {
             let Some(Entry { key, value }) = cursor.next()? else { break true };
@@ -58,11 +61,39 @@ impl FetchedRows {
             bytes.extend_from_slice(key);
             bytes.extend_from_slice(value);
             rows.push([start, start + key.len(), bytes.len()]);
-            if rows.len() >= rows_max || bytes.len() + size_of_val(rows.as_slice()) >= BYTES_MAX {
+            let is_large = bytes.len() + size_of_val(rows.as_slice()) >= BYTES_MAX;
+            if rows.len() >= if is_large { wanted.start } else { wanted.end } {
                 break false;
             }
         };
         Ok(Self { space, range: OwnedRange::copy(range), direction, at, bytes, rows, is_complete })
+    }
+
+    /// Reads one key with a blocking read.
+    pub(super) fn read_key(
+        engine: &dyn Engine,
+        space: SpaceId,
+        key: &[u8],
+        at: Timestamp,
+    ) -> Result<Self, EngineError> {
+        let (mut bytes, range) = (key.to_vec(), KeyRange { start: Bound::Included(key), end: Bound::Included(key) });
+        let is_found = engine.get(space, key, at, &mut bytes)?;
+        let rows = Vec::from_iter(is_found.then_some([0, key.len(), bytes.len()]));
+        let (range, direction) = (OwnedRange::copy(range), Direction::Forward);
+        Ok(Self { space, range, direction, at, bytes, rows, is_complete: true })
+    }
+
+    /// Returns the first row.
+    pub(crate) fn first(&self) -> Option<&[u8]> {
+        self.rows.first().map(|row| self.entry(row).value)
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.rows.len()
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        size_of::<Self>() + self.bytes.len() + size_of_val(self.rows.as_slice())
     }
 
     /// Returns the number of rows, unless a cursor would need the engine for its first `needed` rows.
@@ -94,7 +125,8 @@ impl FetchedRows {
             && in_scan_order(self.range.as_range(), direction).1 == in_scan_order(range, direction).1
     }
 
-    fn begins(&self, scan: ScanRequest<'_>) -> bool {
+    /// Returns whether the scan begins with these rows.
+    pub(super) fn begins(&self, scan: ScanRequest<'_>) -> bool {
         let ((covered, _), (from, _)) = (self.split(), in_scan_order(scan.range, scan.direction));
         self.ends_like(scan.space, scan.range, scan.direction)
             && (from == in_scan_order(covered, self.direction).0

@@ -175,10 +175,12 @@ impl Parts {
         }
         let state = txn.state_mut();
         // Another thread may drop the pin now, but only this one discards what it has protected.
-        shard.tracked.add(at);
+        let registered = if state.durable_reads { Registered::Plain } else { Registered::Tracked };
+        let open = if state.durable_reads { &mut shard.plain } else { &mut shard.tracked };
+        open.add(at);
         state.hold_guards();
         shard.close_snapshot(state);
-        (state.snapshot, state.registered) = (Snapshot { at, index: position.index }, Registered::Tracked);
+        (state.snapshot, state.registered) = (Snapshot { at, index: position.index }, registered);
         (state.is_fixed, state.began) = (true, began);
         (state.statement.first, state.statement.passes_on) = (false, false);
         Ok(())
@@ -242,7 +244,7 @@ impl Parts {
 
     /// Discards what the shard has retained for snapshots and pins that no longer exist.
     pub(super) fn prune(shard: &mut Shard) {
-        let pinned = shard.shared_clock.oldest_pin().min(shard.last.at);
+        let pinned = shard.shared_clock.oldest_snapshot().min(shard.last.at);
         let open = [shard.tracked.oldest(), shard.plain.oldest(), shard.pins.oldest()];
         shard.late.prune(open.into_iter().flatten().fold(pinned.min(shard.acknowledged.at), Timestamp::min));
         if !shard.positions.is_empty() {

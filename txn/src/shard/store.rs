@@ -15,7 +15,7 @@ use super::large::Encoded;
 use crate::cursor::{Merge, Pulled, TxnCursor};
 use crate::engines::{Engines, Registered};
 use crate::error::{Conflict, TxnError};
-use crate::fetch::ReadTask;
+use crate::fetch::FetchedRows;
 use crate::ports::Applier;
 use crate::readset::Read;
 use crate::run::Run;
@@ -98,12 +98,11 @@ impl CommittedStore {
         }
         let engine = self.engines.of(space)?;
         match engine_get(engine, space, key, at, out) {
-            Err(EngineError::NotResident) if state.misses.count_key(space, key) => {
-                Ok(engine.engine.get(space, key, at, out)?)
-            }
             Err(EngineError::NotResident) => {
-                let task = ReadTask::key(Arc::clone(&engine.engine), space, key, at);
-                Err(TxnError::NotResident(Box::new(task)))
+                match state.misses.fetched_key(space, key, at).filter(|rows| self.is_current(state, rows, space, at)) {
+                    Some(rows) => Ok(rows.first().map(|row| out.extend_from_slice(row)).is_some()),
+                    None => Err(TxnError::NotResident(state.misses.fetch_key(engine, space, key, at))),
+                }
             }
             other => Ok(other?),
         }
@@ -172,21 +171,22 @@ impl CommittedStore {
         rest: KeyRange<'_>,
     ) -> Result<Box<dyn Cursor + 'a>, EngineError> {
         let ScanRequest { space, direction, at, .. } = scan;
-        if state.misses.is_stalled(scan) {
-            return registered.engine.scan(space, rest, at, direction);
-        }
-        let scan = ScanRequest { space, range: rest, direction, at };
-        // The window omits bulk loads.
-        let fetched = state.misses.fetched(scan).filter(|rows| {
-            rows.at == at
-                || (rows.at < at
-                    && !state.writes.is_bulk_loaded(space)
-                    && self.window.change(space, Read::Range(rows.split().0), rows.at) == Change::None)
-        });
-        match fetched {
-            Some(rows) => Ok(rows.open(registered, scan)),
+        let remaining = ScanRequest { space, range: rest, direction, at };
+        match state.misses.fetched(scan, remaining).find(|rows| self.is_current(state, rows, space, at)) {
+            Some(rows) => Ok(rows.open(registered, remaining)),
             None => registered.scan_on_core(space, rest, at, direction),
         }
+    }
+
+    /// Returns whether fetched rows are those of their range at `at`.
+    fn is_current(&self, state: &State, rows: &FetchedRows, space: SpaceId, at: Timestamp) -> bool {
+        // The window omits bulk loads.
+        let is_loaded =
+            state.writes.bulk_load().is_some_and(|load| load.upto > rows.at && load.spaces.contains(&space));
+        rows.at == at
+            || rows.at < at
+                && !is_loaded
+                && self.window.change(space, Read::Range(rows.split().0), rows.at) == Change::None
     }
 
     /// See [`DeletedPrefixes::skip`].

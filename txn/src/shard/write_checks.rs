@@ -92,6 +92,21 @@ impl WriteChecks<'_> {
     }
 }
 
+impl Txn {
+    /// Lets the running statement write `bytes` to the engine of `space` even if that is full. It is for the small
+    /// writes that freeing the engine's memory needs.
+    #[doc(hidden)]
+    pub fn exempt_from_admission(&mut self, space: SpaceId, bytes: u64) {
+        WriteChecks::grant_credit(self.state_mut(), space, bytes);
+    }
+
+    /// Returns whether no earlier statement can have taken a lock.
+    #[doc(hidden)]
+    pub fn is_in_first_statement(&self) -> bool {
+        self.state().statements <= 1
+    }
+}
+
 /// Returns the index of `engine` in `state.admitted`, adding an entry if necessary.
 fn admitted_slot(state: &mut State, engine: EngineCode) -> usize {
     let found = state.admitted.iter().position(|admitted| admitted.engine == engine);

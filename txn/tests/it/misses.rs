@@ -22,7 +22,7 @@ fn fetch(world: &World, error: TxnError) {
 
 /// Repeats a read until it succeeds. Also returns whether it blocked.
 fn retry<R>(world: &World, read: impl Fn() -> Result<R, TxnError>) -> (R, bool) {
-    for _ in 0..10 {
+    for _ in 0..30 {
         match read() {
             Ok(result) => return (result, world.slow.habits.evict_all() > 0),
             Err(error) => fetch(world, error),
@@ -88,11 +88,34 @@ fn fetched_rows_serve_only_snapshots_with_the_same_rows() {
 }
 
 #[test]
-fn a_read_that_no_fetch_helps_blocks() {
+fn no_read_blocks_although_no_row_stays_in_the_cache() {
     let large = "x".repeat(5 << 20);
-    let mut world = world_with(&[("a", &large), ("b", "small")]);
+    let mut world = world_with(&[("a", &large), ("b", &large), ("c", &large), ("d", "small")]);
     let txn = world.ro();
-    assert_eq!(retry(&world, || world.try_get(&txn, S, "b")), (Some("small".to_owned()), true));
+    assert_eq!(retry(&world, || world.try_get(&txn, S, "d")), (Some("small".to_owned()), false));
+    assert_eq!(retry(&world, || world.try_get(&txn, S, "missing")), (None, false));
     let (keys, blocked) = retry(&world, || take(world.shard.scan(&txn, S, KeyRange::ALL, Direction::Forward)?, 9));
-    assert_eq!((keys.concat().as_str(), blocked), ("ab", true));
+    assert_eq!((keys.concat().as_str(), blocked), ("abcd", false));
+    // This step starts again after each miss, and needs more rows than a transaction keeps at first.
+    let all = || ["a", "b", "c"].iter().map(|key| Ok(world.try_get(&txn, S, key)?.map_or(0, |row| row.len()))).sum();
+    assert_eq!(retry(&world, all), (15usize << 20, false));
+}
+
+#[test]
+fn the_rows_of_a_stalled_scan_include_the_unapplied_commits() {
+    for direction in [Direction::Forward, Direction::Backward] {
+        let mut world = world_with(&[("a", ""), ("c", ""), ("e", "")]);
+        let mut writer = world.rw(Isolation::Serializable);
+        world.put(&mut writer, S, "b", "");
+        world.delete(&mut writer, S, "c");
+        world.commit(writer);
+        let txn = world.rw(Isolation::RepeatableRead);
+        let scan = |world: &World| take(world.shard.scan(&txn, S, KeyRange::ALL, direction)?, 9);
+        let (mut before, blocked) = retry(&world, || scan(&world));
+        world.settle();
+        world.slow.habits.evict_all();
+        assert_eq!(scan(&world).unwrap(), before);
+        before.sort();
+        assert_eq!((before.concat().as_str(), blocked), ("abe", false));
+    }
 }

@@ -126,7 +126,7 @@ impl CachedTable {
         let is_due = now >= self.next_check;
         let engine =
             core.engines.get(table.space.engine()).filter(|engine| is_due || !engine.capabilities().slow_apply);
-        let rows = engine.map(|engine| engine.stats(Some(table.space)).rows);
+        let rows = engine.map(|engine| engine.estimate_rows(table.space));
         if let (true, Some(rows)) = (is_due, rows) {
             self.check_sample(backend, table, rows, now);
         }

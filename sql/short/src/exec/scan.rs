@@ -685,7 +685,7 @@ pub(crate) fn fetch_together(first: Box<ReadTask>, keys: Vec<Vec<u8>>, exec: &Ex
     match (keys.len() > 1 && first.awaited_part().is_none())
         .then(|| exec.shard.prefetch_keys(exec.txn, first.space(), keys))
     {
-        Some(Ok(Some(together))) => Stop::Fetch(Box::new(together)),
+        Some(Ok(Some(together))) => Stop::Fetch(Box::new(first.widen_to(together))),
         _ => Stop::Fetch(first),
     }
 }
