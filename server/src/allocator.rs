@@ -22,6 +22,24 @@ pub(crate) fn release() {
     mi_collect(false);
 }
 
+/// Configures the allocator of RocksDB, unless the environment does. Call it before any other thread starts.
+///
+/// By default glibc has an arena per thread. Flushes, compactions and readers take turns at filling vinyl's cache, and
+/// the arena of each would keep its peak.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+pub(crate) fn configure_glibc() {
+    /// Memtables and write batches are above this size, so freeing them returns their memory.
+    const MAPPED_BYTES_MIN: libc::c_int = 256 << 10;
+    let settings = [
+        ("MALLOC_ARENA_MAX", libc::M_ARENA_MAX, 1),
+        ("MALLOC_MMAP_THRESHOLD_", libc::M_MMAP_THRESHOLD, MAPPED_BYTES_MIN),
+    ];
+    for (_, parameter, value) in settings.into_iter().filter(|(name, ..)| std::env::var_os(name).is_none()) {
+        // SAFETY: `mallopt` takes no pointers, and no other thread is allocating.
+        unsafe { libc::mallopt(parameter, value) };
+    }
+}
+
 /// The global allocator.
 pub(crate) struct Allocator;
 

@@ -6,6 +6,8 @@ mod allocator;
 static ALLOCATOR: cairn::CountingAllocator<allocator::Allocator> = cairn::CountingAllocator::new(allocator::Allocator);
 
 fn main() {
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    allocator::configure_glibc();
     cairn_node::set_memory_release(allocator::release);
     cairn::main(&[])
 }
