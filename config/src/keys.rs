@@ -679,6 +679,13 @@ pub(crate) const KEYS: &[Key] = &[
         "Memory limit of memtx tables. 0: half of the machine's memory.",
         |config, text| bytes(text, 0).map(|bytes| config.memtx_memory = bytes),
     ),
+    key(
+        "instance.memtx.overflow",
+        "CAIRN_MEMTX_OVERFLOW",
+        "error",
+        "What happens when memtx fills up: error (writes fail) or vinyl (tables and partitions move there).",
+        crate::memtx::set_overflow,
+    ),
     key("instance.vinyl.cache", "CAIRN_VINYL_CACHE", "256M", "Size of vinyl's block cache.", |config, text| {
         bytes(text, MIB).map(|bytes| config.vinyl_cache = bytes)
     }),

@@ -30,6 +30,7 @@ mod environment;
 mod failure_domain;
 mod keys;
 mod ldap;
+mod memtx;
 mod size;
 mod spelling;
 mod tier;

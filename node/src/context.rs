@@ -84,12 +84,13 @@ impl Context {
         Ok(Primary { core, services, config })
     }
 
-    /// Starts row expiry, subscriptions and the services of plugins. A baked file has none of them.
+    /// Starts row expiry, the cold tier, subscriptions and the services of plugins. A baked file has none of them.
     pub(crate) fn start_sql_tasks(&self, primary: &Primary) -> Result<(), Error> {
         if self.is_baked {
             Ok(())
         } else {
-            sql_tasks::start(&primary.core, primary.services.launcher.clone(), self.stopping.subscribe())
+            let overflows = self.config.memtx_overflows();
+            sql_tasks::start(&primary.core, primary.services.launcher.clone(), overflows, self.stopping.subscribe())
         }
     }
 

@@ -114,6 +114,9 @@ impl Engines {
         if cfg!(not(feature = "vinyl")) && directory.join("vinyl").exists() {
             return Err(Error::Config("the database needs a build with the Cargo feature vinyl".to_owned()));
         }
+        if cfg!(not(feature = "vinyl")) && config.memtx_overflows() {
+            return Err(Error::Config("instance.memtx.overflow needs a build with the Cargo feature vinyl".to_owned()));
+        }
         for (at, Registration { name, code, .. }) in self.registrations.iter().enumerate() {
             if let Some(other) =
                 self.registrations[..at].iter().find(|other| other.name == *name || other.code == *code)

@@ -60,6 +60,7 @@ mod context;
 mod coordinator;
 mod cores;
 mod direct;
+mod elastic_threads;
 mod engine_trace;
 mod engines;
 mod error;

@@ -16,17 +16,17 @@ pub(crate) struct Readers {
 }
 
 impl Readers {
-    /// Starts `count` threads.
+    /// Starts `count` threads, which start more while all are busy.
     pub(crate) fn start(count: usize) -> std::io::Result<Self> {
         let (jobs, inbox) = unbounded::<Job>();
         let mut threads = Vec::new();
         for number in 0..count {
             let inbox = inbox.clone();
             let work = move || {
-                for (task, done) in inbox {
+                crate::elastic_threads::serve(&inbox, |(task, done): Job| {
                     // The statement may have been cancelled meanwhile.
                     let _ = done.send(task.run().map(drop));
-                }
+                });
             };
             threads.push(std::thread::Builder::new().name(format!("read-{number}")).spawn(work)?);
         }

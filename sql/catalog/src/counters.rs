@@ -5,6 +5,9 @@ use cairn_txn::{Access, Isolation, Shard, Txn};
 use crate::error::CatalogError;
 use crate::spaces::COUNTERS;
 
+/// An upper bound for the size of a counter's name and row.
+pub(crate) const ROW_BYTES_MAX: u64 = 256;
+
 /// Allocates the next number of a counter, in a short transaction of its own. Uses the requesting transaction `txn`
 /// instead if that has just created the counters space.
 pub(crate) fn take(shard: &mut Shard, txn: &mut Txn, name: &[u8], first: i64) -> Result<i64, CatalogError> {
@@ -43,6 +46,8 @@ fn change(
     let mut row = Vec::new();
     let found = shard.get(txn, COUNTERS, name, &mut row)?;
     let number = choose(<[u8; 8]>::try_from(row.as_slice()).ok().filter(|_| found).map(i64::from_be_bytes));
+    // Moving a table out of a full memtx needs space numbers.
+    txn.exempt_from_admission(COUNTERS, ROW_BYTES_MAX);
     shard.put_covered(txn, COUNTERS, name, &(number + 1).to_be_bytes())?;
     Ok(number)
 }

@@ -52,6 +52,8 @@ pub mod changes;
 pub mod check_text;
 #[doc(hidden)]
 pub mod cluster_version;
+#[doc(hidden)]
+pub mod cold_tier;
 pub mod collation;
 mod column_acl;
 pub mod comment;

@@ -29,6 +29,7 @@ mod backup;
 #[doc(hidden)]
 pub mod baked_rows;
 mod check;
+mod cold_tier;
 mod compat;
 mod core;
 mod cumulative;
@@ -124,6 +125,8 @@ pub use cairn_sql_short::{Cell, RowView};
 pub use cairn_txn::SnapshotGuard;
 
 pub use crate::audit::FailedMessage;
+#[doc(hidden)]
+pub use crate::cold_tier::ColdTier;
 pub use crate::compat::*;
 pub use crate::core::{BackupPointSession, Core};
 pub use crate::expiry::RowExpiry;

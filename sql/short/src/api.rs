@@ -257,6 +257,10 @@ pub fn sql_error(error: &TxnError) -> SqlError {
             "Split the work into several transactions. The limit does not apply to COPY into a table that is empty \
              or was created in the same transaction.",
         ),
+        TxnError::EngineFull { engine, .. } if *engine == cairn_sql_catalog::spaces::SYSTEM_ENGINE => answer.hint(
+            "Raise instance.memtx.memory, or move tables with ALTER TABLE ... SET ACCESS METHOD vinyl. With \
+             instance.memtx.overflow set to vinyl, the server moves them between transactions.",
+        ),
         TxnError::LogFull { .. } | TxnError::EngineNoSpace { .. } => answer.hint("Check free disk space."),
         TxnError::Poisoned { fate: CommitOutcome::DidNotHappen, .. } => {
             answer.hint("The transaction was not committed.")

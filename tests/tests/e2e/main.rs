@@ -26,6 +26,7 @@ mod cluster_commands;
 mod cluster_network;
 mod cluster_readers;
 mod cluster_tls;
+mod cold_tier;
 mod collations;
 mod column_cache;
 mod columnar;

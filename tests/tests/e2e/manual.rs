@@ -39,6 +39,7 @@ const PAGES: &[(&str, usize)] = &[
     ("docs/user/console.md", 1),
     ("docs/user/drivers.md", 0),
     ("docs/user/embedded.md", 0),
+    ("docs/user/engines.md", 4),
     ("docs/user/files.md", 1),
     ("docs/user/http.md", 2),
     ("docs/user/install.md", 1),

@@ -13,6 +13,7 @@
 mod conflicts;
 mod counter;
 mod databases;
+mod engine_moves;
 mod history;
 mod load;
 mod metric;
@@ -28,6 +29,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 pub use conflicts::ConflictCounts;
 pub use counter::{Counters, Histogram, HistogramSnapshot};
 pub use databases::{DatabaseCounter, DatabaseCounters};
+#[doc(hidden)]
+pub use engine_moves::{EngineMove, EngineMoves, MoveState};
 pub(crate) use history::Content;
 #[doc(hidden)]
 pub use history::{HistoryReport, LOAD_INTERVALS};
@@ -65,6 +68,7 @@ pub struct CumulativeStatistics {
     relations: Mutex<Relations>,
     statements: Mutex<Statements>,
     conflicts: Mutex<conflicts::Conflicts>,
+    engine_moves: EngineMoves,
     shards: Mutex<Shards>,
     samples: Mutex<Samples>,
     history: Mutex<history::History>,
@@ -116,6 +120,13 @@ impl CumulativeStatistics {
     #[doc(hidden)]
     pub fn set_hosted_shard(&self, number: u32, statistics: &Arc<Self>) {
         lock(&self.hosted).insert(number, Arc::downgrade(statistics));
+    }
+
+    /// Returns the moves of tables between engines.
+    #[doc(hidden)]
+    #[inline]
+    pub fn engine_moves(&self) -> &EngineMoves {
+        &self.engine_moves
     }
 
     fn hosted_shards(&self) -> Vec<Arc<Self>> {

@@ -18,6 +18,7 @@ mod defined_objects;
 pub(crate) mod dependencies;
 mod descriptions;
 mod empty;
+mod engine_moves;
 mod extended_statistics;
 mod extensions;
 pub(crate) mod fixed;

@@ -69,6 +69,8 @@ pub(super) static RELATIONS: &[SystemRelation] = &[
     super::instance_history::EVENTS,
     super::instance_history::STATEMENTS,
     super::instance_history::CONFLICTS,
+    super::engine_moves::VIEW,
+    super::engine_moves::MEMTX,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -136,6 +136,7 @@ fn own_options(table: &Table) -> impl Iterator<Item = &(String, String)> {
 /// Returns whether a storage parameter belongs to Cairn or to the table's engine.
 pub(crate) fn is_own(table: &Table, option: &str) -> bool {
     [crate::expiry::EXPIRES, crate::bucket_hash::DISTRIBUTION_HASH].contains(&option)
+        || crate::cold_tier::PARAMETERS.contains(&option)
         || option.strip_prefix(&*table.engine).is_some_and(|rest| rest.starts_with('.'))
 }
 

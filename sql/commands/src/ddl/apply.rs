@@ -222,6 +222,7 @@ async fn try_catalog_changes(
     // A participant receives one change as several statements, and its coordinator has checked the result.
     if !backend.is_participant() {
         check_expiring_tables(&backend.catalog())?;
+        cairn_sql_catalog::cold_tier::check_cold_tables(&backend.catalog())?;
         check_bucket_hashes(&backend.catalog())?;
     }
     Ok(all)

@@ -7,8 +7,10 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use cairn_sql_catalog::cumulative::{CumulativeStatistics, EngineMove, MoveState};
 use cairn_sql_catalog::edit::{Moved, new_spaces};
 use cairn_sql_catalog::schema::{Table, TableKey};
+use cairn_sql_catalog::spaces::{OBJECTS, SYSTEM_ENGINE};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::Client;
 use cairn_sql_exec::execute::bulk_load;
@@ -20,6 +22,41 @@ use cairn_txn::ChangeSubscription;
 
 use crate::ddl::online::{self, CHANGES_PER_STEP};
 use crate::ddl::{DdlContext, apply, engine_named, stop_from_catalog_error};
+
+/// Writers wait while more concurrent changes than this have not been replayed.
+const BACKLOG_BYTES_MAX: usize = 16 << 20;
+/// The catalog rows that a move out of memtx may write although memtx is full.
+const CATALOG_BYTES_MAX: u64 = 16 << 20;
+
+/// Keeps a session's move in `cairn_engine_move` until it is dropped.
+#[derive(Debug)]
+pub struct MoveReport {
+    statistics: Arc<CumulativeStatistics>,
+    process: i32,
+    /// Otherwise the statement belongs to a move that its caller has listed.
+    is_owner: bool,
+}
+
+impl MoveReport {
+    /// Lists a move, unless the session already has one.
+    pub fn begin(backend: &Backend, new: EngineMove) -> Self {
+        let (statistics, process) = (backend.core.cumulative.instance().clone(), backend.process);
+        Self { is_owner: statistics.engine_moves().begin(process, new), statistics, process }
+    }
+
+    /// Reports its progress.
+    pub fn update(&self, change: impl FnOnce(&mut EngineMove)) {
+        self.statistics.engine_moves().update(self.process, change);
+    }
+}
+
+impl Drop for MoveReport {
+    fn drop(&mut self) {
+        if self.is_owner {
+            self.statistics.engine_moves().end(self.process);
+        }
+    }
+}
 
 /// Moves a table to another engine. `others` are the tables to lock exclusively at the end, including this one.
 pub(crate) async fn change_engine(
@@ -39,17 +76,28 @@ pub(crate) async fn change_engine(
     let changed = Table { engine: engine.into(), ..(**table).clone() };
     let moved = backend.with_txn(|shard, txn| new_spaces(shard, txn, &changed, code)).map_err(catalog_error)?;
     let mut subscription = backend.with_txn(|shard, _| shard.subscribe(table.spaces().collect()));
+    let (core, mut copied) = (backend.core.clone(), 0);
+    let report =
+        MoveReport::begin(backend, EngineMove::new((backend.database.oid, table.oid), engine, "manual", core.now()));
+    let entries = table.spaces().filter_map(|space| Some(core.engines.get(space.engine())?.estimate_rows(space))).sum();
+    report.update(|own| (own.state, own.entries_total) = (MoveState::Copying, entries));
     for (from, to) in &moved.spaces {
         let (task, mut place) = (Task::CopySpace { from: *from, to: *to }, ScanPosition::default());
         while copy_next_batch(backend, &task, &mut place, deadline).await? == Step::More {
-            replay_changes(backend, &mut subscription, &moved, deadline).await?;
+            report.update(|own| own.entries_done = copied + place.rows() as u64);
+            replay_changes(backend, &mut subscription, (&moved, &report), deadline).await?;
         }
+        copied += place.rows() as u64;
     }
+    report.update(|own| (own.state, own.entries_total, own.entries_done) = (MoveState::Switching, copied, copied));
     online::lock_tables_with_backoff(backend, others, deadline, async |backend| {
-        replay_changes(backend, &mut subscription, &moved, deadline).await
+        replay_changes(backend, &mut subscription, (&moved, &report), deadline).await
     })
     .await?;
     let change = |ddl: &mut DdlContext<'_>| {
+        if code != SYSTEM_ENGINE {
+            ddl.edit.txn.exempt_from_admission(OBJECTS, CATALOG_BYTES_MAX);
+        }
         if table.key == TableKey::RowId {
             ddl.row_ids.rename(ddl.edit.shard, ddl.edit.txn, table.space, moved.spaces[0].1)?;
         }
@@ -83,7 +131,7 @@ async fn copy_next_batch(
 async fn replay_changes(
     backend: &mut Backend,
     subscription: &mut ChangeSubscription,
-    moved: &Moved,
+    (moved, report): (&Moved, &MoveReport),
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
     loop {
@@ -96,6 +144,7 @@ async fn replay_changes(
                 None => shard.delete_covered(txn, moved.new_space(space), key),
             })
         });
+        report.update(|own| own.is_behind = subscription.backlog_bytes() > BACKLOG_BYTES_MAX);
         match followed {
             Ok(true) => return Ok(()),
             Ok(false) => {}

@@ -24,9 +24,9 @@ use cairn_txn::TableLockMode::{
 use super::privileges::is_other_database;
 use super::{changed_tables, narrow_locks, partition};
 
-/// The prefixes of the storage parameters that are only stored.
-const INERT_OPTIONS: [&str; 6] =
-    ["fillfactor", "autovacuum_", "log_autovacuum_", "vacuum_", "toast", "parallel_workers"];
+/// The prefixes of the storage parameters that no statement depends on.
+const INERT_OPTIONS: [&str; 8] =
+    ["fillfactor", "autovacuum_", "log_autovacuum_", "vacuum_", "toast", "parallel_workers", "overflow", "cold_after"];
 
 /// One lock.
 #[derive(Clone)]

@@ -108,7 +108,7 @@ async fn write_differences(
     let limit = backend.core.with_shard(|shard| shard.batch_bytes_max()).min(backend.memory_quota().available());
     let bytes_max = limit / (2 * table.spaces().count());
     let engine = backend.core.engines.get(table.space.engine());
-    if engine.is_some_and(|engine| engine.stats(Some(table.space)).rows * DELETE_BYTES > bytes_max as u64) {
+    if engine.is_some_and(|engine| engine.estimate_rows(table.space) * DELETE_BYTES > bytes_max as u64) {
         return Ok(false);
     }
     let (mut replacement, mut memory) = (Replacement::default(), MemoryCharge::default());

@@ -51,6 +51,9 @@ pub(crate) mod user_types;
 mod value_space;
 pub(crate) mod views;
 
+#[doc(hidden)]
+pub use self::engine::MoveReport;
+
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;

@@ -48,7 +48,7 @@ pub(super) fn update(session: &SessionActivity, change: impl FnOnce(&mut IndexPr
 pub(super) fn begin_task(core: &Core, session: &SessionActivity, task: &Task) {
     let Task::FillIndex { table, index } = task else { return };
     update(session, |progress| {
-        let rows = core.engines.get(table.space.engine()).map_or(0, |engine| engine.stats(Some(table.space)).rows);
+        let rows = core.engines.get(table.space.engine()).map_or(0, |engine| engine.estimate_rows(table.space));
         (progress.table, progress.index, progress.phase) = (table.oid, index.oid, "building index");
         (progress.rows_total, progress.rows_done) = (rows as i64, 0);
     });

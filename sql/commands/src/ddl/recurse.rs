@@ -102,10 +102,11 @@ impl DdlContext<'_> {
 fn check_alterable(ddl: &DdlContext<'_>, table: &Table, action: &AlterTable) -> Result<(), Stop> {
     let wrong_type = |message: &str| Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).into());
     let unsupported = |message: &str| Err(SqlError::unsupported_message(message).into());
+    let is_inherited = |name: &str| cairn_sql_catalog::cold_tier::PARAMETERS.contains(&name);
     match action {
         _ if !table.is_partitioned() => {}
         AlterTable::SetEngine(_) => return wrong_type("cannot change access method of a partitioned table"),
-        AlterTable::SetOptions(options) if !options.is_empty() => {
+        AlterTable::SetOptions(options) if !options.iter().all(|(name, _)| is_inherited(name)) => {
             return wrong_type("cannot specify storage parameters for a partitioned table");
         }
         AlterTable::ClusterOn(Some(_)) => return unsupported("cannot mark index clustered in partitioned table"),

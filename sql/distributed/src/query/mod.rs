@@ -11,6 +11,8 @@ pub(crate) mod fetched;
 pub(crate) mod gather;
 pub mod local_route;
 pub(crate) mod locking;
+#[doc(hidden)]
+pub mod memory;
 pub(crate) mod partial;
 mod partitions;
 pub(crate) mod replicas;

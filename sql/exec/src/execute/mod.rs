@@ -1,5 +1,7 @@
 //! Execution of one statement: queries, writes, their restarts and their waits.
 
+#[doc(hidden)]
+pub mod backpressure;
 pub mod bulk_load;
 pub mod driver;
 #[doc(hidden)]

@@ -14,7 +14,7 @@ use crate::auth::table_owner;
 use crate::backend::Backend;
 use crate::core::reader;
 use crate::execute::statements::{ResultOptions, is_plain_read};
-use crate::execute::{on_demand, routing};
+use crate::execute::{backpressure, on_demand, routing};
 use crate::lease::fence;
 use crate::plan::prepared::Prepared;
 use crate::plan::revalidate::is_plan_current;
@@ -108,6 +108,7 @@ fn allows_immediate(backend: &Backend, prepared: &Prepared) -> bool {
     let may_read_slot =
         core.slots().has_log() && backend.state.active_ref().is_some_and(|active| active.txn.exported().is_some());
     core.site().owns_shard()
+        && !backpressure::applies_to(backend, prepared)
         && !(backend.is_failed() || is_watched || may_read_slot || on_demand::is_batch_wanted(&backend.state))
         // The session follows the current rows of its cursors through each write.
         && (prepared.query().is_some() || !backend.dispatcher.has_cursors(backend))

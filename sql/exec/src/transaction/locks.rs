@@ -20,6 +20,7 @@ use cairn_txn::{Lock, LockMode, Parts, Shard, SpaceId, TableLockMode, TableLockT
 use crate::backend::Backend;
 use crate::core::Core;
 use crate::core::waits::LockOutcome;
+use crate::execute::backpressure;
 use crate::execute::locality::{self, rows_moved_error};
 use crate::execute::offload::OffloadedCalls;
 use crate::execute::statements::is_plain_read;
@@ -104,6 +105,9 @@ pub async fn lock_statement_tables(
     mut prepared: Rc<Prepared>,
     deadline: Option<Instant>,
 ) -> Result<Rc<Prepared>, Failure> {
+    if backpressure::applies_to(backend, &prepared) {
+        Box::pin(backpressure::wait(backend, &prepared, deadline)).await?;
+    }
     if in_doubt::has_in_doubt_transactions(backend)
         && in_doubt::wait_for_in_doubt_writes(backend, &prepared, deadline).await?
     {

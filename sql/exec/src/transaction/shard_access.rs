@@ -16,7 +16,8 @@ use crate::transaction::in_doubt::is_cluster_id;
 pub const SHARD_ACCESS_SETTING: &str = "cairn.shard_access";
 
 /// Returns whether a coordinator has created this table. It marks its tables with the cluster's id.
-pub(crate) fn is_shard_table(catalog: &Catalog, table: Oid) -> bool {
+#[doc(hidden)]
+pub fn is_shard_table(catalog: &Catalog, table: Oid) -> bool {
     catalog.comment(Subject { class: class::RELATION, object: table, part: 0 }).is_some_and(is_cluster_id)
 }
 

@@ -281,7 +281,10 @@ fn exists(
     match data.shard.get(data.txn, space, entries.entry(at).0, found).map_err(Stop::from) {
         Err(Stop::Fetch(first)) if first.awaited_part().is_none() => {
             let keys = (at..entries.len()).take(PREFETCH_KEYS_MAX).map(|at| entries.entry(at).0.to_vec()).collect();
-            Err(Stop::Fetch(data.shard.prefetch_keys(data.txn, space, keys)?.map_or(first, Box::new)))
+            Err(Stop::Fetch(match data.shard.prefetch_keys(data.txn, space, keys)? {
+                Some(together) => Box::new(first.widen_to(together)),
+                None => first,
+            }))
         }
         exists => exists,
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use cairn_sql_catalog::bucket_hash::{BucketHash, DISTRIBUTION_HASH};
 use cairn_sql_catalog::capture_rules::CAPTURE_OPTION;
+use cairn_sql_catalog::cold_tier::{self, COLD_AFTER, COLD_ENGINE, OVERFLOW};
 use cairn_sql_catalog::expiry::EXPIRES;
 use cairn_sql_catalog::schema::{Distribution, Oid, TableKind};
 use cairn_sql_catalog::sharding::GLOBAL_INDEX_SCHEMA;
@@ -304,11 +305,13 @@ pub(super) fn bind_storage_parameters(
         let own = binder.settings.engines.iter().any(|engine| key.starts_with(&format!("{engine}.")));
         if inert {
             binder.notice(format!("storage parameter \"{key}\" is stored but has no effect"));
-        } else if !own && ![EXPIRES, CAPTURE_OPTION, DISTRIBUTION_HASH].contains(&&*key) {
+        } else if key == COLD_AFTER && with_values && !binder.settings.engines.iter().any(|own| **own == *COLD_ENGINE) {
+            return Err(SqlError::unsupported("cold_after in a build without vinyl"));
+        } else if !own && ![EXPIRES, CAPTURE_OPTION, DISTRIBUTION_HASH, OVERFLOW, COLD_AFTER].contains(&&*key) {
             let message = format!("unrecognized parameter \"{key}\"");
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         }
-        if (inert || key == DISTRIBUTION_HASH) && with_values {
+        if (inert || [DISTRIBUTION_HASH, OVERFLOW, COLD_AFTER].contains(&&*key)) && with_values {
             check_parameter(key.strip_prefix("toast.").unwrap_or(&key), value.as_deref())?;
         }
         options.push((key, value.clone().unwrap_or_else(|| "true".to_owned())));
@@ -457,6 +460,7 @@ enum ParameterDomain {
     Integer(i64, i64),
     Number(f64, f64),
     Hash,
+    Interval,
     Any,
 }
 
@@ -464,6 +468,8 @@ fn parameter_domain(parameter: &str) -> ParameterDomain {
     const MOST: i64 = i32::MAX as i64;
     match parameter {
         DISTRIBUTION_HASH => ParameterDomain::Hash,
+        OVERFLOW => ParameterDomain::Boolean,
+        COLD_AFTER => ParameterDomain::Interval,
         "fillfactor" => ParameterDomain::Integer(10, 100),
         "toast_tuple_target" => ParameterDomain::Integer(128, 8160),
         "parallel_workers" => ParameterDomain::Integer(0, 1024),
@@ -494,6 +500,9 @@ fn check_parameter(name: &str, value: Option<&str>) -> Result<(), SqlError> {
         ParameterDomain::Hash => BucketHash::parse(text)
             .map(drop)
             .ok_or_else(|| invalid("enum").detail("Valid values are \"redis\" and \"cassandra\".")),
+        ParameterDomain::Interval => cold_tier::parse_cold_after(text)
+            .map(drop)
+            .ok_or_else(|| invalid("interval").detail("Valid values are positive intervals, such as \"30 days\".")),
         ParameterDomain::Boolean => cairn_sql_types::io::parse_bool(text).map(drop).ok_or_else(|| invalid("boolean")),
         ParameterDomain::Integer(least, most) => match text.parse::<i64>() {
             Ok(number) if (least..=most).contains(&number) => Ok(()),

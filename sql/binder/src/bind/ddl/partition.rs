@@ -151,7 +151,8 @@ pub(super) fn finish_partitioning(
         let message = "specifying a table access method is not supported on a partitioned table";
         return Err(SqlError::unsupported_message(message));
     }
-    if let Some((name, _)) = syntax.options.first() {
+    let is_inherited = |name: &str| cairn_sql_catalog::cold_tier::PARAMETERS.contains(&&*name.to_lowercase());
+    if let Some((name, _)) = syntax.options.iter().find(|(name, _)| !is_inherited(&name.text)) {
         let message = format!("unrecognized parameter \"{}\"", name.text);
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }

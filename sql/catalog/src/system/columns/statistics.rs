@@ -41,6 +41,14 @@ definitions! {
         ("instance", TEXT), ("userid", OID), ("dbid", OID), ("relid", OID), ("schemaname", NAME), ("relname", NAME),
         ("queryid", INT8), ("query", TEXT), ("failures", INT8), ("replays", INT8), ("last_conflict", TIMESTAMPTZ),
     ];
+    CAIRN_ENGINE_MOVE = 16075, PG_CATALOG, "cairn_engine_move", true => [
+        ("relid", OID), ("schemaname", NAME), ("tablename", NAME), ("engine", TEXT), ("reason", TEXT), ("state", TEXT),
+        ("entries_total", INT8), ("entries_done", INT8), ("started", TIMESTAMPTZ), ("ended", TIMESTAMPTZ),
+        ("error", TEXT),
+    ];
+    CAIRN_MEMTX = 16076, PG_CATALOG, "cairn_memtx", true => [
+        ("used_bytes", INT8), ("limit_bytes", INT8),
+    ];
     PG_STAT_STATEMENTS_INFO = 16063, PG_CATALOG, "pg_stat_statements_info", true => [
         ("dealloc", INT8), ("stats_reset", TIMESTAMPTZ),
     ];
