@@ -10,7 +10,7 @@ help::
 	@echo "  bench-pgbench, bench-tpcc     compare transactions with PostgreSQL"
 	@echo "  bench-app                     compare a web shop's statements with PostgreSQL"
 	@echo "  bench-forum, bench-parcels    compare applications with skewed data with PostgreSQL"
-	@echo "  bench-sysbench, bench-cold    run sysbench; the same on ten times more data than the cache holds"
+	@echo "  bench-sysbench, bench-cold    run sysbench; the same on ten times more data than memory"
 	@echo "  bench-vectors                 compare approximate vector search with pgvector"
 	@echo "  bench-everyday                compare everyday analytical queries with PostgreSQL and DuckDB"
 	@echo "  bench-tpch, bench-tpcds       compare analytical queries with PostgreSQL and DuckDB; also bench-clickbench"
@@ -97,9 +97,9 @@ bench-tpcc: bench-build
 bench-app bench-forum bench-parcels bench-sysbench bench-vectors: bench-%: bench-build
 	CAIRN_BIN=$(CAIRN) $(SUITE) $* $(OPTIONS)
 
-# sysbench's 400,000 rows have 80 MB.
+# Takes about two hours and 40 GB of disk. OPTIONS="--memory 256 --seconds 30" takes about fifteen minutes.
 bench-cold: bench-build
-	CAIRN_BIN=$(CAIRN) $(SUITE) sysbench --subjects vinyl:8,postgres:8 --distribution uniform $(OPTIONS)
+	CAIRN_BIN=$(CAIRN) $(SUITE) cold $(OPTIONS)
 
 bench-everyday: bench-build
 	CAIRN_BIN=$(CAIRN) $(SUITE) everyday $(OPTIONS)

@@ -69,6 +69,16 @@ pub fn counters(directory: &Path) -> Option<Counters> {
     const SECTORS_WRITTEN: usize = 6;
     const FLUSHES: usize = 15;
     const SECTOR_BYTES: u64 = 512;
+    let counters = device_counters(directory)?;
+    Some(Counters { bytes_written: counters.get(SECTORS_WRITTEN)? * SECTOR_BYTES, flushes: *counters.get(FLUSHES)? })
+}
+
+/// Returns the number of reads that the disk under a directory has completed, for all processes.
+pub(crate) fn read_requests(directory: &Path) -> Option<u64> {
+    device_counters(directory)?.first().copied()
+}
+
+fn device_counters(directory: &Path) -> Option<Vec<u64>> {
     let device = std::fs::metadata(directory).ok()?.dev();
     // Linux's user-space encoding of device numbers.
     let (major, minor) = ((device >> 8) & 0xfff, (device & 0xff) | ((device >> 12) & 0xfff00));
@@ -76,8 +86,7 @@ pub fn counters(directory: &Path) -> Option<Counters> {
     // Flushes are counted for the whole disk, not for its partitions.
     let disk = if entry.join("partition").exists() { entry.parent()?.to_owned() } else { entry };
     let text = std::fs::read_to_string(disk.join("stat")).ok()?;
-    let counter = |place| text.split_whitespace().nth(place)?.parse::<u64>().ok();
-    Some(Counters { bytes_written: counter(SECTORS_WRITTEN)? * SECTOR_BYTES, flushes: counter(FLUSHES)? })
+    text.split_whitespace().map(|counter| counter.parse().ok()).collect()
 }
 
 #[cfg(test)]

@@ -32,8 +32,11 @@
 pub mod app;
 #[cfg(feature = "clients")]
 pub mod beside;
+mod cgroup;
 #[cfg(feature = "clients")]
 pub mod clickbench;
+#[doc(hidden)]
+pub mod cold;
 pub mod compare;
 mod compat;
 pub mod counts;

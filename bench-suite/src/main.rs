@@ -12,8 +12,8 @@ use std::process::ExitCode;
 use cairn_bench_suite::run::Run;
 use cairn_bench_suite::session::{Common, counted, measured};
 use cairn_bench_suite::{
-    BenchError, app, beside, clickbench, compare, engine, everyday, log, pgbench, queries, recovery, report, scenario,
-    sysbench, tpcc, tpcds, tpch, vectors,
+    BenchError, app, beside, clickbench, cold, compare, engine, everyday, log, pgbench, queries, recovery, report,
+    scenario, sysbench, tpcc, tpcds, tpch, vectors,
 };
 use cairn_engine_testkit::allocator::Counting;
 use clap::{Parser, Subcommand};
@@ -65,6 +65,13 @@ enum Command {
     Parcels {
         #[command(flatten)]
         options: app::Options,
+        #[command(flatten)]
+        common: Common,
+    },
+    /// Runs sysbench on ten times more data than a memory cgroup allows.
+    Cold {
+        #[command(flatten)]
+        options: cold::Options,
         #[command(flatten)]
         common: Common,
     },
@@ -229,6 +236,11 @@ fn run(command: Command) -> Result<(), BenchError> {
         }
         Command::Forum { options, common } => run_script("forum", app::script::FORUM, &options, &common),
         Command::Parcels { options, common } => run_script("parcels", app::script::PARCELS, &options, &common),
+        Command::Cold { options, common } => {
+            measured("cold", 0, &format!("{options:?}"), &common, |run, hook, directory| {
+                cold::measure(&options, hook, run, directory)
+            })
+        }
         Command::Sysbench { options, common } => {
             measured("sysbench", 0, &format!("{options:?}"), &common, |run, hook, directory| {
                 sysbench::measure(&options, hook, run, directory)

@@ -166,6 +166,15 @@ pub fn resident_memory_bytes(process: u32) -> Option<u64> {
     status_bytes(process, "VmRSS:")
 }
 
+/// Sums a counter of `/proc/PID/io` over a process and its descendants, including those that have exited.
+pub(crate) fn io_of_tree(root: u32, label: &str) -> Option<u64> {
+    let counter = |id: u32| {
+        let text = std::fs::read_to_string(format!("/proc/{id}/io")).ok()?;
+        text.lines().find_map(|line| line.strip_prefix(label))?.trim().parse::<u64>().ok()
+    };
+    Some(counter(root)? + tree(root).into_iter().skip(1).filter_map(counter).sum::<u64>())
+}
+
 fn status_bytes(process: u32, label: &str) -> Option<u64> {
     let text = std::fs::read_to_string(format!("/proc/{process}/status")).ok()?;
     let line = text.lines().find_map(|line| line.strip_prefix(label))?;

@@ -7,6 +7,7 @@
 //! | `retries` | failed attempts per committed transaction |
 
 use std::path::Path;
+use std::process::Command;
 
 use clap::Args;
 
@@ -90,14 +91,19 @@ fn sample(subject: &Subject, options: &Options, script: &str, run: &mut Run) -> 
 
 fn sysbench(subject: &Subject, options: &Options, arguments: &[&str]) -> Result<String, BenchError> {
     let mut command = subject.program("sysbench", Transport::Tcp);
-    command.args(["--db-driver=pgsql", "--pgsql-host=127.0.0.1", "--pgsql-user=postgres", "--pgsql-db=postgres"]);
-    command.arg(format!("--pgsql-port={}", subject.server.port()));
+    connect(&mut command, subject.server.port());
     command.args(["--tables=2", &format!("--table-size={}", options.rows)]);
     output(command.arg(format!("--rand-type={}", options.distribution)).args(arguments))
 }
 
+/// Adds sysbench's arguments for a local server.
+pub(crate) fn connect(command: &mut Command, port: u16) {
+    command.args(["--db-driver=pgsql", "--pgsql-host=127.0.0.1", "--pgsql-user=postgres", "--pgsql-db=postgres"]);
+    command.arg(format!("--pgsql-port={port}"));
+}
+
 /// Returns the number of transactions in sysbench's report, and their rate.
-fn transactions(report: &str) -> Option<(f64, f64)> {
+pub(crate) fn transactions(report: &str) -> Option<(f64, f64)> {
     counter(report, "transactions:")
 }
 

@@ -47,7 +47,7 @@ impl Postgres {
     }
 
     /// Like [`Self::start`], with additional settings.
-    pub(super) fn start_with(directory: &Path, settings: &[(&str, &str)]) -> Result<Self, BenchError> {
+    pub(crate) fn start_with(directory: &Path, settings: &[(&str, &str)]) -> Result<Self, BenchError> {
         Self::create(directory)?;
         append(directory, settings)?;
         Self::open(directory)
