@@ -7,8 +7,12 @@ SELECT count(*), sum(n), sum(twice) FROM b;
 -- The first row's error comes first, whether writing or evaluating finds it.
 INSERT INTO b SELECT i, i, 1 / (i - 1010) + 1 FROM (SELECT 1000 + i % 20 AS i FROM generate_series(1, 19) i) s WHERE i <> 1003 UNION ALL SELECT 1, 1, 1;
 INSERT INTO b SELECT CASE i WHEN 1015 THEN 1 ELSE i END, i, 1 / (i - 1010) + 1 FROM generate_series(1001, 1020) i;
-UPDATE b SET n = CASE id WHEN 3 THEN -1 ELSE 10 / (id - 7) + 10 END WHERE id < 10;
-UPDATE b SET n = CASE id WHEN 9 THEN -1 ELSE 10 / (id - 7) + 10 END WHERE id < 10;
+-- A temporary table has no shards, so its rows have an order.
+CREATE TEMP TABLE ordered (id int PRIMARY KEY, n int CHECK (n >= 0));
+INSERT INTO ordered SELECT i, i FROM generate_series(1, 9) i;
+UPDATE ordered SET n = CASE id WHEN 3 THEN -1 ELSE 10 / (id - 7) + 10 END;
+UPDATE ordered SET n = CASE id WHEN 9 THEN -1 ELSE 10 / (id - 7) + 10 END;
+DROP TABLE ordered;
 INSERT INTO b VALUES (2001, 2001, 1), (2002, 2001, 1);
 SELECT count(*), sum(n) FROM b;
 
@@ -25,9 +29,10 @@ WITH gone AS (DELETE FROM b WHERE id BETWEEN 40 AND 60) DELETE FROM b WHERE id B
 SELECT count(*), sum(n) FROM b;
 
 -- A failed insertion uses no sequence values beyond its row.
-CREATE TABLE s (id serial, u int UNIQUE);
+CREATE TEMP TABLE s (id serial, u int UNIQUE);
 INSERT INTO s (u) SELECT i % 3 FROM generate_series(1, 100) i;
 SELECT nextval('s_id_seq');
+DROP TABLE s;
 
 -- Foreign keys are checked after the last batch.
 CREATE TABLE tree (id int PRIMARY KEY, parent int REFERENCES tree ON DELETE CASCADE);
