@@ -597,7 +597,14 @@ async fn run_lock_table(
         };
         for table in tables {
             let mode = if is_narrow && !table.is_distributed() { mode.without_indexes() } else { mode };
-            locks::lock_table_explicitly(backend, table.oid, mode, wait, deadline).await?;
+            let mut locked = locks::lock_table_explicitly(backend, table.oid, mode, wait, deadline).await;
+            if let Err(Failure::Sql(error)) = &mut locked
+                && nowait
+                && error.state() == SqlState::LOCK_NOT_AVAILABLE
+            {
+                error.fields_mut().message = format!("could not obtain lock on relation \"{}\"", table.name);
+            }
+            locked?;
         }
         if revalidate::is_plan_current(backend, &prepared) {
             if mode.is_strong() {

@@ -44,7 +44,8 @@ fn lock_table_resolves_the_name_again_after_waiting() {
         one.ok("create table t (n int)");
         two.ok("begin");
         behind(one, replace, || two.ok("lock table t"));
-        assert_eq!(one.err("begin; lock table t in row exclusive mode nowait"), "55P03");
+        let refusal = one.query("begin; lock table t in row exclusive mode nowait").expect_err("the table is locked");
+        assert_eq!((&*refusal.code, &*refusal.message), ("55P03", "could not obtain lock on relation \"t\""));
         one.ok("rollback");
         two.ok("commit; begin");
         assert_eq!(behind(one, "drop table t", || two.err("lock table t")), "42P01");
