@@ -9,6 +9,8 @@ use cairn_tests::{Client, Cluster, Server, eventually, seed};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
+use crate::fixture_objects::{SMALL_FILES, fixtures, unpack};
+
 const LIMIT: u64 = 8 << 20;
 const SMALL: [&str; 2] = ["instance.memtx.memory=8M", "instance.memtx.overflow=vinyl"];
 /// Each batch has 100 rows of 1 kB, and a partition has an eighth of the limit.
@@ -207,6 +209,20 @@ fn a_partition_moves_after_its_time_without_writes() {
     let mut client = server.connect();
     assert_eq!(["busy", "future"].map(|table| engine_of(&mut client, table)), ["memtx"; 2]);
     assert_eq!(number(&mut client, "select count(*) from event"), 3);
+}
+
+#[test]
+fn the_write_times_of_released_versions_are_read() {
+    for fixture in fixtures("cold-") {
+        let mut server = Server::prepare(&SMALL_FILES);
+        unpack(&fixture, &server.data());
+        server.restart().expect("the fixture opens");
+        let mut client = server.connect();
+        // Without the stored time, the wait would outlast the test.
+        client.ok("alter table old set (cold_after = '2 min')");
+        eventually(60, "the table moves", || engine_of(&mut client, "old") == "vinyl");
+        assert_eq!(number(&mut client, "select sum(id) from old"), 6);
+    }
 }
 
 #[test]
