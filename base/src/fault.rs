@@ -77,6 +77,9 @@ mod selected {
         ReuseATimestamp: "a commit takes the timestamp of the one before",
         TwoHolders: "a lock is granted despite a conflicting holder",
         NoCatchUp: "a lock is granted without looking for a newer version",
+        WorkerLocksStaleRow: "a worker does not follow the owner after it gets a lock",
+        UnlockBeforePublication: "the owner releases the locks of a worker's commit before it publishes that",
+        OwnerTrustsWorker: "the owner does not validate a worker's commit again",
         LostWakeUp: "releasing a lock does not wake its waiters",
         NoDeadlockSearch: "deadlock detection does not run",
         OrphansStay: "a transaction that was dropped is never cleaned up",
@@ -146,6 +149,9 @@ mod selected {
         PublishRelaxed: "memtx publishes an edge of the tree without release ordering",
         FreeAtOnce: "memtx frees replaced nodes without waiting for readers",
         LinkLate: "memtx publishes a new version before it links the older ones to it",
+        QueueWithoutRecheck: "a lock request is queued although its holder has just left",
+        HoldWithoutRecheck: "a worker reads without checking that its hold has come in time",
+        ScopesBeforeBarrier: "a writer reads the capture scopes before it registers for barriers",
         LoseMemory: "memtx counts memory as freed and does not free it",
     } }
 

@@ -43,7 +43,7 @@
 //! 2. Startup and shutdown: `lifecycle`, `location`, `instance`, `recovery`, `context`, `resources`.
 //! 3. Background work: `log_driver`, `commit_timer`, `applier`, `maintenance`, `checkpoint`, `readers`, `services`,
 //!    `metrics`, `sql_tasks`.
-//! 4. More cores: `cores`, `reader_cores`, `io_offload`, `busy_poll`, `shards`, `shard`, `hosted_shards`.
+//! 4. More cores: `cores`, `reader_cores`, `load_monitor`, `busy_poll`, `shards`, `shard`, `hosted_shards`.
 //! 5. Configuration of the layers: `engines`, `settings`, `reception`, `tiers`, `machine`.
 
 mod admin_socket;
@@ -67,8 +67,8 @@ mod error;
 mod handle;
 mod hosted_shards;
 mod instance;
-mod io_offload;
 mod lifecycle;
+mod load_monitor;
 mod location;
 mod log_driver;
 mod login_services;

@@ -1,5 +1,5 @@
-//! Reader cores. They run simple read-only statements against the engines that the primary core writes, and perform
-//! offloaded socket I/O. They never commit, and answer only while the lease holds.
+//! Worker cores. They execute transactions over the engines that the primary core writes, and perform offloaded socket
+//! I/O. The primary core commits for them, and they answer only while the lease holds.
 //!
 //! The coordinator of each per-core shard binds its statements on a reader core of its own, on the shard's thread.
 
@@ -8,12 +8,13 @@ use std::sync::Arc;
 
 use cairn_base::seam::{Clock, SystemClock};
 use cairn_cluster::SharedLease;
+use cairn_config::Validation;
 use cairn_engine_api::{EngineError, Persisted};
 use cairn_plugin_host::SharedPlugins;
 use cairn_sql_analytics::Analytics;
 use cairn_sql_session::{
     CatalogSnapshot, Core, CoreConfig, CumulativeStatistics, LocalFuture, PeerConnection, PluginHost,
-    ReplicaSetOverview, Services, ShardCoordinator,
+    ReplicaSetOverview, Services, ShardCoordinator, worker,
 };
 use cairn_sql_types::SqlError;
 use cairn_sql_wire::{
@@ -24,8 +25,9 @@ use tokio::sync::mpsc;
 
 use crate::context::Context;
 use crate::cores::Cores;
-use crate::io_offload;
+use crate::load_monitor;
 use crate::log_driver::NoLog;
+use crate::readers::ReadQueue;
 use crate::shards::Shards;
 
 const READ_ONLY: &str = "a reader core cannot write";
@@ -57,9 +59,13 @@ pub(crate) fn start(
         (core.publish_to_readers(count + inboxes.len()), core.with_shard(|shard| shard.engines().clone()));
     let services = SharedServices {
         shards: context.shards.clone(),
+        reads: context.readers.queue(),
         shared_clock: context.resources.shared_clock(),
         statistics: context.statistics.clone(),
     };
+    if context.config.validation != Validation::Full || context.config.concurrency_control().is_some() {
+        worker::forbid_writes(&catalog);
+    }
     let setup = Setup { engines, catalog, lease, analytics: context.analytics.clone(), config, services };
     let mut senders = Vec::new();
     for number in 0..count {
@@ -79,7 +85,7 @@ pub(crate) fn start(
     };
     context.shards.start_coordinators(inboxes.into_iter().zip(count..).map(start));
     let hosts = Rc::new(ReaderCores::new(senders).with_coordinators(coordinators));
-    tokio::task::spawn_local(io_offload::run(context.config.pg_carriers, Rc::downgrade(&hosts)));
+    tokio::task::spawn_local(load_monitor::run(context.config.pg_carriers, Rc::downgrade(&hosts), setup.catalog));
     Some(hosts)
 }
 
@@ -149,6 +155,7 @@ struct ReaderServices {
 #[derive(Clone)]
 struct SharedServices {
     shards: Shards,
+    reads: ReadQueue,
     shared_clock: Arc<cairn_txn::SharedClock>,
     statistics: Arc<CumulativeStatistics>,
 }
@@ -160,9 +167,8 @@ fn refused<T: 'static>() -> LocalFuture<Result<T, String>> {
 impl Services for ReaderServices {
     fn kick(&self) {}
 
-    fn fetch(&self, _: ReadTask) -> LocalFuture<Result<(), EngineError>> {
-        // Never completes: the session retries the statement on the primary core.
-        Box::pin(std::future::pending())
+    fn fetch(&self, task: ReadTask) -> LocalFuture<Result<(), EngineError>> {
+        self.shared.reads.fetch(task)
     }
 
     fn lay_by(&self, _: Encoded) -> LocalFuture<Result<Encoded, String>> {

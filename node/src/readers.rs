@@ -1,8 +1,10 @@
 //! The disk reader pool. Its threads perform the reads that may block, so that a core never waits for a disk.
 
+use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 
 use cairn_engine_api::EngineError;
+use cairn_sql_session::LocalFuture;
 use cairn_txn::ReadTask;
 use crossbeam_channel::{Sender, unbounded};
 use tokio::sync::oneshot;
@@ -11,7 +13,7 @@ type Job = (ReadTask, oneshot::Sender<Result<(), EngineError>>);
 
 /// A pool of reader threads. They exit when it is dropped.
 pub(crate) struct Readers {
-    jobs: Option<Sender<Job>>,
+    jobs: Option<Arc<Sender<Job>>>,
     threads: Vec<JoinHandle<()>>,
 }
 
@@ -30,17 +32,32 @@ impl Readers {
             };
             threads.push(std::thread::Builder::new().name(format!("read-{number}")).spawn(work)?);
         }
-        Ok(Self { jobs: Some(jobs), threads })
+        Ok(Self { jobs: Some(Arc::new(jobs)), threads })
     }
 
-    /// Queues a read, and returns the channel of its result.
-    pub(crate) fn fetch(&self, task: ReadTask) -> oneshot::Receiver<Result<(), EngineError>> {
+    /// Returns a handle with which any core can queue reads.
+    pub(crate) fn queue(&self) -> ReadQueue {
+        ReadQueue(self.jobs.as_ref().map(Arc::downgrade).unwrap_or_default())
+    }
+}
+
+/// The queue of a pool. It does not keep the threads running.
+#[derive(Clone)]
+pub(crate) struct ReadQueue(Weak<Sender<Job>>);
+
+impl ReadQueue {
+    /// Queues a read, and returns its result.
+    pub(crate) fn fetch(&self, task: ReadTask) -> LocalFuture<Result<(), EngineError>> {
         let (done, receiver) = oneshot::channel();
-        if let Some(jobs) = &self.jobs {
+        if let Some(jobs) = self.0.upgrade() {
             // If all threads have exited, the caller sees the dropped sender.
             let _ = jobs.send((task, done));
         }
-        receiver
+        let exited = |_| EngineError::Library {
+            context: "read".to_owned(),
+            message: "a reader thread exited unexpectedly".to_owned(),
+        };
+        Box::pin(async move { receiver.await.map_err(exited)? })
     }
 }
 

@@ -87,14 +87,7 @@ impl Services for NodeServices {
     }
 
     fn fetch(&self, task: ReadTask) -> LocalFuture<Result<(), EngineError>> {
-        let receiver = self.readers.fetch(task);
-        Box::pin(async move {
-            let panicked = || EngineError::Library {
-                context: "read".to_owned(),
-                message: "a reader thread exited unexpectedly".to_owned(),
-            };
-            receiver.await.map_err(|_| panicked())?
-        })
+        self.readers.queue().fetch(task)
     }
 
     fn lay_by(&self, mut encoded: Encoded) -> LocalFuture<Result<Encoded, String>> {

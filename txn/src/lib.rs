@@ -27,7 +27,8 @@
 //!
 //! ## Why commit order is the serial order
 //!
-//! One thread owns a shard, so nothing runs between a commit's validation and its publication. A serializable
+//! One thread owns a shard, so no commit comes between another one's validation and its publication. Other threads may
+//! execute transactions, but send their commits to that one (`shard/cores`). A serializable
 //! transaction records every key and range that it reads, all at one snapshot. At commit, the [`Validator`] checks that
 //! no later commit wrote to any of them. If so, running the whole transaction at its commit would have given the same
 //! results, and its writes become visible at that same point. All transactions are therefore equivalent to a serial
@@ -108,7 +109,6 @@ mod locks;
 mod mode;
 mod ports;
 mod read_watermark;
-mod reader_transaction;
 mod readset;
 pub mod record;
 mod retained;
@@ -117,6 +117,7 @@ mod shard;
 mod shared_clock;
 mod snapshots;
 mod subscription;
+mod sync;
 mod txn;
 mod validate;
 mod view;
@@ -145,11 +146,9 @@ pub use locks::{Lock, LockMode, Ticket, TxnId, Wait};
 pub use mode::{Access, Isolation};
 pub use ports::{Applier, CommitLog, CommitLogError, NoApplier};
 pub use read_watermark::{ReadWatermark, SnapshotGuard};
-#[doc(hidden)]
-pub use reader_transaction::{ReaderTransaction, TableLockKey};
 pub use readset::Read;
 #[doc(hidden)]
-pub use shard::TableLockTag;
+pub use shard::cores::{CommitRequest, DetachedTxn, Owner, SharedShard, StatementMark, Worker};
 #[doc(hidden)]
 pub use shard::policy;
 pub use shard::{
@@ -158,7 +157,7 @@ pub use shard::{
     Retention, SeenLock, SeenLocks, Shard, ShardConfig, ShardStats, SuspendedStatement, TimestampFloor, Unfinished,
 };
 #[doc(hidden)]
-pub use shard::{ConflictSite, Parts, Readers, Rerun, move_transactions};
+pub use shard::{ConflictSite, Parts, Rerun, TableLockKey, TableLockTag, move_transactions};
 #[doc(hidden)]
 pub use shard::{SlicedValidation, ValidationStep};
 #[doc(hidden)]

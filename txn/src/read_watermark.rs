@@ -1,5 +1,6 @@
 //! Read watermark. It lets reader cores read a shard's engines without sending it messages. Every commit at or below
-//! the watermark has been applied to the fast engines, and neither side ever waits for the other.
+//! the watermark has been applied to the fast engines, and neither side ever waits for the other. [Workers](crate::Worker)
+//! read above the watermark, and use only the parts that protect their snapshots.
 //!
 //! ```text
 //!   primary core                                   reader cores
@@ -9,12 +10,13 @@
 //!   begin_schema_change ... end_schema_change      is_valid: false if a schema change overlapped the read
 //! ```
 
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::PoisonError;
 
 use cairn_base::Timestamp;
 
 use crate::snapshots::ActiveSet;
+use crate::sync::Mutex;
+use crate::sync::atomic::{AtomicU64, Ordering, fence};
 
 /// The read watermark that the primary core shares with reader cores.
 #[derive(Debug)]
@@ -28,8 +30,6 @@ pub struct ReadWatermark {
     changes: AtomicU64,
     /// Versions that only snapshots below this timestamp can see may have been garbage-collected.
     forgotten: AtomicU64,
-    /// The slow engines have applied all commits up to this timestamp.
-    slow_applied: AtomicU64,
     cores: Box<[CoreSnapshots]>,
 }
 
@@ -37,7 +37,7 @@ pub struct ReadWatermark {
 #[derive(Debug, Default)]
 #[repr(align(128))]
 struct CoreSnapshots {
-    /// The snapshot of the running message, or zero.
+    /// The timestamp from which the running task may read, or zero.
     held: AtomicU64,
     /// The snapshots of READ ONLY transactions.
     plain: OpenSnapshots,
@@ -49,6 +49,7 @@ struct CoreSnapshots {
 struct OpenSnapshots {
     /// The oldest of `all`, or zero.
     oldest: AtomicU64,
+    count: AtomicU64,
     all: Mutex<ActiveSet>,
 }
 
@@ -57,13 +58,16 @@ impl CoreSnapshots {
         let open = if is_tracked { &self.tracked } else { &self.plain };
         let mut all = open.all.lock().unwrap_or_else(PoisonError::into_inner);
         change(&mut all);
-        open.oldest.store(all.oldest().map_or(0, |at| at.0), Ordering::SeqCst);
+        open.oldest.store(all.oldest().map_or(0, |at| at.0.max(1)), Ordering::Release);
+        open.count.store(all.len() as u64, Ordering::Relaxed);
     }
 }
 
 /// Returns the oldest of `limit` and the snapshots in `slots`. A core's `held` must precede its open snapshots, because
 /// the core opens a snapshot before it releases `held`.
 fn oldest<'a>(limit: Timestamp, slots: impl Iterator<Item = &'a AtomicU64>) -> Timestamp {
+    // Pairs with the fence in `hold`.
+    fence(Ordering::SeqCst);
     Timestamp(slots.map(|slot| slot.load(Ordering::SeqCst)).filter(|at| *at != 0).fold(limit.0, u64::min))
 }
 
@@ -84,7 +88,6 @@ impl ReadWatermark {
             era: AtomicU64::default(),
             changes: AtomicU64::default(),
             forgotten: AtomicU64::default(),
-            slow_applied: AtomicU64::default(),
             cores: (0..cores).map(|_| CoreSnapshots::default()).collect(),
         }
     }
@@ -95,16 +98,24 @@ impl ReadWatermark {
         self.high.store(to.map_or(0, |at| at.0), Ordering::SeqCst);
     }
 
-    /// Publishes the timestamp up to which the slow engines have applied everything.
-    pub(crate) fn publish_slow_applied(&self, to: Timestamp) {
-        self.slow_applied.store(to.0, Ordering::Release);
+    /// Keeps everything from `from` on readable for a worker, until [`Self::release`]. The worker must then check that the
+    /// owner has published no newer durable commit.
+    #[inline]
+    pub(crate) fn hold(&self, core: usize, from: Timestamp) {
+        self.cores[core].held.store(from.0.max(1), Ordering::Release);
+        fence(Ordering::SeqCst);
     }
 
-    /// Returns whether a reader core can read the slow engines at `at`.
+    /// Returns the number of open snapshots of transactions that may write.
+    pub(crate) fn writers(&self) -> usize {
+        self.cores.iter().map(|core| core.tracked.count.load(Ordering::Relaxed) as usize).sum()
+    }
+
+    /// Returns the schema epoch, which is odd during a schema change.
     #[doc(hidden)]
     #[inline]
-    pub fn slow_engines_have_applied(&self, at: Timestamp) -> bool {
-        self.slow_applied.load(Ordering::Acquire) >= at.0
+    pub fn era(&self) -> u64 {
+        self.era.load(Ordering::SeqCst)
     }
 
     /// Announces garbage collection up to `wanted`, and returns the timestamp up to which the reader cores allow it.
@@ -183,11 +194,11 @@ impl ReadWatermark {
 
     /// Releases the snapshot of reader core `core`.
     pub fn release(&self, core: usize) {
-        self.cores[core].held.store(0, Ordering::SeqCst);
+        self.cores[core].held.store(0, Ordering::Release);
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, not(cairn_loom)))]
 mod tests {
     use super::*;
 

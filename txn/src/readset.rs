@@ -272,12 +272,6 @@ impl ReadSet {
         self.truncate(mark);
     }
 
-    /// Moves all reads into a new set.
-    pub(crate) fn take(&mut self) -> Self {
-        let empty = Self::new(self.bytes_max);
-        std::mem::replace(self, empty)
-    }
-
     pub(crate) fn mark(&self) -> ReadMark {
         ReadMark { epoch: self.epoch, reads: self.reads.len(), arena: self.arena.len() }
     }

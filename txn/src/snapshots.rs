@@ -2,8 +2,11 @@
 //! commits must reach back to it. A *plain* snapshot only holds back the garbage collection watermark.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use cairn_base::{LogIndex, Timestamp};
+
+use crate::read_watermark::ReadWatermark;
 
 /// A snapshot: all commits up to a timestamp.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -11,6 +14,73 @@ pub(crate) struct Snapshot {
     pub(crate) at: Timestamp,
     /// Log index of the newest commit in it.
     pub(crate) index: LogIndex,
+}
+
+/// The part of the read watermark in which a worker opens snapshots, so that its owner sees them.
+#[derive(Clone, Debug)]
+pub(crate) struct Publication {
+    pub(crate) watermark: Arc<ReadWatermark>,
+    pub(crate) core: usize,
+    pub(crate) is_tracked: bool,
+}
+
+impl Publication {
+    fn open(&self, at: Timestamp) {
+        self.watermark.open_snapshot(self.core, at, self.is_tracked);
+    }
+
+    fn close(&self, at: Timestamp) {
+        self.watermark.close_snapshot(self.core, at, self.is_tracked);
+    }
+}
+
+/// One kind of a shard's open snapshots.
+#[derive(Debug, Default)]
+pub(crate) struct SnapshotSet {
+    own: ActiveSet,
+    published: Option<Publication>,
+}
+
+impl SnapshotSet {
+    pub(crate) fn published(publication: Publication) -> Self {
+        Self { own: ActiveSet::default(), published: Some(publication) }
+    }
+
+    #[inline]
+    pub(crate) fn add(&mut self, at: Timestamp) {
+        self.own.add(at);
+        self.published.iter().for_each(|publication| publication.open(at));
+    }
+
+    /// Adds another use of a timestamp that is already open. Returns `false` if it is not.
+    pub(crate) fn add_again(&mut self, at: Timestamp) -> bool {
+        self.published.is_none() && self.own.add_again(at)
+    }
+
+    #[inline]
+    pub(crate) fn remove(&mut self, at: Timestamp) {
+        self.own.remove(at);
+        self.published.iter().for_each(|publication| publication.close(at));
+    }
+
+    /// Removes a snapshot that stays open in the watermark, for a transaction that leaves the worker.
+    pub(crate) fn give_away(&mut self, at: Timestamp) {
+        self.own.remove(at);
+    }
+
+    /// Undoes [`Self::give_away`].
+    pub(crate) fn take_back(&mut self, at: Timestamp) {
+        self.own.add(at);
+    }
+}
+
+impl std::ops::Deref for SnapshotSet {
+    type Target = ActiveSet;
+
+    #[inline]
+    fn deref(&self) -> &ActiveSet {
+        &self.own
+    }
 }
 
 /// A multiset of timestamps, most of which are added in increasing order. The oldest is at the front. In a steady state,
@@ -78,38 +148,47 @@ impl ActiveSet {
 
 /// A multiset of timestamps that are added in any order.
 #[derive(Debug, Default)]
-pub(crate) struct PinCounts(BTreeMap<Timestamp, usize>);
+pub(crate) struct PinCounts {
+    counts: BTreeMap<Timestamp, usize>,
+    published: Option<Publication>,
+}
 
 impl PinCounts {
+    pub(crate) fn published(publication: Publication) -> Self {
+        Self { counts: BTreeMap::new(), published: Some(publication) }
+    }
+
     pub(crate) fn add(&mut self, at: Timestamp) {
-        *self.0.entry(at).or_default() += 1;
+        *self.counts.entry(at).or_default() += 1;
+        self.published.iter().for_each(|publication| publication.open(at));
     }
 
     pub(crate) fn remove(&mut self, at: Timestamp) {
-        if let Some(count) = self.0.get_mut(&at) {
+        if let Some(count) = self.counts.get_mut(&at) {
             *count -= 1;
             if *count == 0 {
-                self.0.remove(&at);
+                self.counts.remove(&at);
             }
+            self.published.iter().for_each(|publication| publication.close(at));
         }
     }
 
     pub(crate) fn contains(&self, at: Timestamp) -> bool {
-        self.0.contains_key(&at)
+        self.counts.contains_key(&at)
     }
 
     pub(crate) fn count_below(&self, at: Timestamp) -> usize {
-        self.0.range(..at).map(|(_, count)| count).sum()
+        self.counts.range(..at).map(|(_, count)| count).sum()
     }
 
     #[inline]
     pub(crate) fn oldest(&self) -> Option<Timestamp> {
-        self.0.first_key_value().map(|(at, _)| *at)
+        self.counts.first_key_value().map(|(at, _)| *at)
     }
 
     /// Iterates over the distinct timestamps.
     pub(crate) fn iter(&self) -> impl Iterator<Item = Timestamp> {
-        self.0.keys().copied()
+        self.counts.keys().copied()
     }
 }
 

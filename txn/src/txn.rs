@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use cairn_base::{EngineCode, LogIndex, SpaceId, Timestamp};
@@ -32,6 +33,8 @@ const LOCK_BYTES: usize = 96;
 #[must_use = "end it with commit or abort"]
 pub struct Txn {
     state: Option<Box<State>>,
+    /// The shard's list, which owns the state once the transaction is dropped.
+    home: Weak<OrphanList>,
 }
 
 /// Transactions that were dropped without a commit or abort. The shard owns the list, and its transactions reference it
@@ -180,7 +183,7 @@ pub(crate) struct State {
     pub(crate) guard_hold: Option<Timestamp>,
     pub(crate) writes: WriteSet,
     /// Set once it has written a row, so that a new replication slot can wait for it.
-    pub(crate) writer: Option<Rc<()>>,
+    pub(crate) writer: Option<Arc<()>>,
     pub(crate) locks: HeldLocks,
     #[cfg(feature = "policies")]
     pub(crate) deferred_locks: Vec<crate::policy::deferred::DeferredLock>,
@@ -210,12 +213,10 @@ pub(crate) struct State {
     pub(crate) stamped_row: Option<Box<StampedRow>>,
     /// The admission state for each engine.
     pub(crate) admitted: SmallVec<[Admitted; 2]>,
-    /// The shard's list, which owns this state once the transaction is dropped.
-    pub(crate) home: Weak<OrphanList>,
 }
 
 impl State {
-    pub(crate) fn new(reads_bytes_max: usize, home: &Orphans) -> Self {
+    pub(crate) fn new(reads_bytes_max: usize) -> Self {
         Self {
             isolation: Isolation::Serializable,
             access: Access::ReadWrite,
@@ -255,7 +256,6 @@ impl State {
             stamped_row: None,
             last_savepoint: 0,
             admitted: SmallVec::new(),
-            home: Rc::downgrade(home),
         }
     }
 
@@ -383,8 +383,8 @@ impl State {
 }
 
 impl Txn {
-    pub(crate) fn new(state: Box<State>) -> Self {
-        Self { state: Some(state) }
+    pub(crate) fn new(state: Box<State>, home: &Orphans) -> Self {
+        Self { state: Some(state), home: Rc::downgrade(home) }
     }
 
     #[inline]
@@ -398,6 +398,11 @@ impl Txn {
     }
 
     pub(crate) fn into_state(mut self) -> Box<State> {
+        self.take_state()
+    }
+
+    /// Leaves a handle that can only be dropped.
+    pub(crate) fn take_state(&mut self) -> Box<State> {
         self.state.take().expect("a transaction has a state until it ends")
     }
 
@@ -550,7 +555,7 @@ impl Drop for Txn {
     fn drop(&mut self) {
         if let Some(state) = self.state.take() {
             // If the shard has been dropped, there is nothing to release.
-            if let Some(home) = state.home.upgrade() {
+            if let Some(home) = self.home.upgrade() {
                 home.borrow_mut().push(state);
             }
         }

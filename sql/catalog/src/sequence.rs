@@ -5,6 +5,9 @@
 //! the commit record of any transaction that used one of the values, so the reservation is durable whenever such a
 //! transaction is. After a crash, the rest of the block is skipped. A clean stop stores the exact positions instead.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
 use cairn_txn::{Access, Commit, Direction, EngineError, Isolation, KeyRange, Shard, Txn, TxnError};
 use rustc_hash::FxHashMap;
 
@@ -46,43 +49,37 @@ impl Live {
     }
 }
 
-/// The positions of all sequences, by position key ([`Sequence::place`]). Each core has one.
+/// The positions of all sequences, by position key ([`Sequence::place`]). Each core has a handle to those of its shard.
 #[derive(Debug, Default)]
 pub struct Sequences {
-    live: FxHashMap<Oid, Live>,
-    /// Positions that must be stored before the next response to a client.
-    unsaved: FxHashMap<Oid, Position>,
+    shared: Arc<SharedCounters>,
+    /// The unsaved positions that the next flush stores.
+    collected: FxHashMap<Oid, Position>,
     /// The position keys of dropped sequences, which the next flush deletes.
     gone: Vec<Oid>,
 }
 
-/// The error for a `nextval` that has reached the limit of its sequence.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Exhausted {
-    /// The bound that was reached.
-    pub bound: i64,
-    /// Whether the bound is the maximum.
-    pub maximum: bool,
+#[derive(Debug, Default)]
+struct SharedCounters {
+    counters: Mutex<Counters>,
+    /// Spares every statement the mutex.
+    has_unsaved: AtomicBool,
 }
 
-impl Sequences {
-    /// Reads all positions at start-up.
-    pub fn load(shard: &Shard, txn: &Txn) -> Result<Self, CatalogError> {
-        let mut sequences = Self::default();
-        let mut cursor = match shard.scan(txn, SEQUENCES, KeyRange::ALL, Direction::Forward) {
-            Err(TxnError::Engine(EngineError::NoSuchSpace(_))) => return Ok(sequences),
-            cursor => cursor?,
-        };
-        while let Some(entry) = cursor.next()? {
-            let (oid, position) = decode(entry.key, entry.value)
-                .ok_or_else(|| CatalogError::Corrupt("invalid sequence position".to_owned()))?;
-            sequences.live.insert(oid, Live::unreserved(position));
-        }
-        Ok(sequences)
+#[derive(Debug, Default)]
+struct Counters {
+    live: FxHashMap<Oid, Live>,
+    /// Positions that must be stored before the next commit.
+    unsaved: FxHashMap<Oid, Position>,
+}
+
+impl Counters {
+    fn live(&self, sequence: &Sequence) -> Live {
+        let fresh = Live::unreserved(Position { last: sequence.start, called: false });
+        self.live.get(&sequence.place).copied().unwrap_or(fresh)
     }
 
-    /// Allocates the next value.
-    pub fn next(&mut self, sequence: &Sequence) -> Result<i64, Exhausted> {
+    fn next(&mut self, sequence: &Sequence) -> Result<i64, Exhausted> {
         let mut live = self.live(sequence);
         let value = following(sequence, live.position)?;
         let wrapped = live.position.called && (value > live.position.last) != (sequence.increment > 0);
@@ -97,10 +94,7 @@ impl Sequences {
         Ok(value)
     }
 
-    /// Allocates up to `wanted` consecutive values, and returns the first and their number. A range takes only a small
-    /// part of the remaining values, so that unused ranges do not exhaust the sequence.
-    #[doc(hidden)]
-    pub fn next_range(&mut self, sequence: &Sequence, wanted: u32) -> Result<(i64, u32), Exhausted> {
+    fn next_range(&mut self, sequence: &Sequence, wanted: u32) -> Result<(i64, u32), Exhausted> {
         let first = self.next(sequence)?;
         let bound = if sequence.increment > 0 { sequence.max } else { sequence.min };
         let share = bound.abs_diff(first) / sequence.increment.unsigned_abs() / RANGES_LEFT_MIN;
@@ -117,9 +111,77 @@ impl Sequences {
         Ok((first, more + 1))
     }
 
+    fn set(&mut self, place: Oid, position: Position) {
+        self.live.insert(place, Live::unreserved(position));
+        self.unsaved.insert(place, position);
+    }
+}
+
+/// The error for a `nextval` that has reached the limit of its sequence.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Exhausted {
+    /// The bound that was reached.
+    pub bound: i64,
+    /// Whether the bound is the maximum.
+    pub maximum: bool,
+}
+
+impl Sequences {
+    /// Reads all positions at start-up.
+    pub fn load(shard: &Shard, txn: &Txn) -> Result<Self, CatalogError> {
+        let sequences = Self::default();
+        let mut cursor = match shard.scan(txn, SEQUENCES, KeyRange::ALL, Direction::Forward) {
+            Err(TxnError::Engine(EngineError::NoSuchSpace(_))) => return Ok(sequences),
+            cursor => cursor?,
+        };
+        while let Some(entry) = cursor.next()? {
+            let (oid, position) = decode(entry.key, entry.value)
+                .ok_or_else(|| CatalogError::Corrupt("invalid sequence position".to_owned()))?;
+            sequences.counters().live.insert(oid, Live::unreserved(position));
+        }
+        Ok(sequences)
+    }
+
+    /// Returns another core's handle to the same positions. Only the core with the log flushes them.
+    #[doc(hidden)]
+    pub fn share(&self) -> Self {
+        Self { shared: Arc::clone(&self.shared), ..Self::default() }
+    }
+
+    fn counters(&self) -> MutexGuard<'_, Counters> {
+        self.shared.counters.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn change<T>(&self, change: impl FnOnce(&mut Counters) -> T) -> T {
+        let mut counters = self.counters();
+        let (had_unsaved, result) = (!counters.unsaved.is_empty(), change(&mut counters));
+        if had_unsaved == counters.unsaved.is_empty() {
+            self.shared.has_unsaved.store(!had_unsaved, Ordering::Release);
+        }
+        result
+    }
+
+    /// Allocates the next value.
+    pub fn next(&mut self, sequence: &Sequence) -> Result<i64, Exhausted> {
+        self.change(|counters| counters.next(sequence))
+    }
+
+    /// Like [`Self::next`], and also returns the position before it, for [`Self::take_back`].
+    #[doc(hidden)]
+    pub fn advance(&mut self, sequence: &Sequence) -> Result<(Position, i64), Exhausted> {
+        self.change(|counters| Ok((counters.live(sequence).position, counters.next(sequence)?)))
+    }
+
+    /// Allocates up to `wanted` consecutive values, and returns the first and their number. A range takes only a small
+    /// part of the remaining values, so that unused ranges do not exhaust the sequence.
+    #[doc(hidden)]
+    pub fn next_range(&mut self, sequence: &Sequence, wanted: u32) -> Result<(i64, u32), Exhausted> {
+        self.change(|counters| counters.next_range(sequence, wanted))
+    }
+
     /// Undoes an allocation whose value was never visible, unless later values have been allocated.
     pub fn take_back(&mut self, place: Oid, before: Position, after: Position) {
-        if let Some(live) = self.live.get_mut(&place)
+        if let Some(live) = self.counters().live.get_mut(&place)
             && live.position == after
         {
             // The stored reservation stays in effect.
@@ -130,20 +192,17 @@ impl Sequences {
 
     /// Sets a position, for `setval` or a new sequence. This does not roll back.
     pub fn set(&mut self, place: Oid, position: Position) {
-        self.live.insert(place, Live::unreserved(position));
-        self.unsaved.insert(place, position);
+        self.change(|counters| counters.set(place, position));
     }
 
     /// Copies the position with the key `from` to the key `to`.
     pub fn copy(&mut self, from: Oid, to: Oid) {
-        if let Some(live) = self.live.get(&from) {
-            self.set(to, live.position);
-        }
+        self.change(|counters| counters.live.get(&from).copied().map(|live| counters.set(to, live.position)));
     }
 
     /// Discards the current reservation after the sequence's definition has changed.
     pub fn reserve_anew(&mut self, place: Oid) {
-        if let Some(live) = self.live.get_mut(&place) {
+        if let Some(live) = self.counters().live.get_mut(&place) {
             live.left = 0;
         }
     }
@@ -151,51 +210,63 @@ impl Sequences {
     /// Ends all reservations, so that the next flush stores the exact positions.
     #[doc(hidden)]
     pub fn release_reservations(&mut self) {
-        for (place, live) in self.live.iter_mut().filter(|(_, live)| live.left > 0 || live.end != live.position.last) {
-            *live = Live::unreserved(live.position);
-            self.unsaved.insert(*place, live.position);
-        }
+        self.change(|Counters { live, unsaved }| {
+            for (place, live) in live.iter_mut().filter(|(_, live)| live.left > 0 || live.end != live.position.last) {
+                *live = Live::unreserved(live.position);
+                unsaved.insert(*place, live.position);
+            }
+        });
     }
 
     /// Returns the current position.
     pub fn position(&self, sequence: &Sequence) -> Position {
-        self.live(sequence).position
+        self.counters().live(sequence).position
     }
 
     /// Returns all positions by key, each with its number of reserved values (`log_cnt`).
     pub fn counts(&self) -> FxHashMap<Oid, (Position, i64)> {
-        self.live.iter().map(|(place, live)| (*place, (live.position, live.left))).collect()
+        self.counters().live.iter().map(|(place, live)| (*place, (live.position, live.left))).collect()
     }
 
     /// Discards the position of a dropped or restarted sequence. Call this only after the commit, because a rollback
     /// restores the sequence, which must not repeat values.
     pub fn forget(&mut self, place: Oid) {
-        self.live.remove(&place);
-        self.unsaved.remove(&place);
+        self.change(|counters| (counters.live.remove(&place), counters.unsaved.remove(&place)));
+        self.collected.remove(&place);
         self.gone.push(place);
     }
 
     /// Returns whether [`Self::flush`] would store anything.
+    #[inline]
     pub fn has_unsaved(&self) -> bool {
-        !self.unsaved.is_empty()
+        self.shared.has_unsaved.load(Ordering::Acquire) || !self.collected.is_empty()
     }
 
-    /// Returns what [`Self::flush`] would store, by position key.
+    /// Returns what [`Self::flush_collected`] would store, by position key. Other cores may reserve more meanwhile.
     #[doc(hidden)]
-    pub fn unsaved(&self) -> impl Iterator<Item = (Oid, Position)> {
-        self.unsaved.iter().map(|(place, position)| (*place, *position))
+    pub fn collect_unsaved(&mut self) -> impl Iterator<Item = (Oid, Position)> {
+        let unsaved = self.change(|counters| std::mem::take(&mut counters.unsaved));
+        self.collected.extend(unsaved);
+        self.collected.iter().map(|(place, position)| (*place, *position))
     }
 
     /// Stores the reservations and positions changed since the last call, in a transaction of its own. Must be called
     /// after every statement, before its transaction commits or its response is sent. Does nothing if there is no
     /// change.
     pub fn flush(&mut self, shard: &mut Shard) -> Result<Option<Commit>, CatalogError> {
-        if self.unsaved.is_empty() {
+        self.collect_unsaved().for_each(drop);
+        self.flush_collected(shard)
+    }
+
+    /// Like [`Self::flush`], for the positions of the last [`Self::collect_unsaved`].
+    #[doc(hidden)]
+    pub fn flush_collected(&mut self, shard: &mut Shard) -> Result<Option<Commit>, CatalogError> {
+        if self.collected.is_empty() {
             return Ok(None);
         }
         let mut txn = shard.begin(Isolation::ReadCommitted, Access::ReadWrite)?;
         shard.begin_statement(&mut txn)?;
-        for (oid, position) in &self.unsaved {
+        for (oid, position) in &self.collected {
             let mut row = position.last.to_be_bytes().to_vec();
             row.push(u8::from(position.called));
             // No lock is needed, because nothing else writes the position while the sequence exists.
@@ -205,13 +276,8 @@ impl Sequences {
             shard.delete_covered(&mut txn, SEQUENCES, &sequence_key(place))?;
         }
         let commit = shard.commit(txn)?;
-        self.unsaved.clear();
+        self.collected.clear();
         Ok(Some(commit))
-    }
-
-    fn live(&self, sequence: &Sequence) -> Live {
-        let fresh = Live::unreserved(Position { last: sequence.start, called: false });
-        self.live.get(&sequence.place).copied().unwrap_or(fresh)
     }
 }
 
@@ -292,7 +358,12 @@ mod tests {
         let mut reservations = Vec::new();
         for _ in 0..RESERVE + 1 {
             sequences.next(&sequence).unwrap();
-            reservations.extend(sequences.unsaved.drain().map(|(_, position)| position.last));
+            reservations.extend(
+                sequences
+                    .change(|counters| std::mem::take(&mut counters.unsaved))
+                    .into_values()
+                    .map(|position| position.last),
+            );
         }
         assert_eq!(reservations, [RESERVE, 2 * RESERVE]);
     }
@@ -302,7 +373,7 @@ mod tests {
         let (long, short) = (sequence(-2, i64::MIN, -1, false), sequence(1, 1, 3000, false));
         let mut sequences = Sequences::default();
         assert_eq!(sequences.next_range(&long, 100), Ok((-1, 100)));
-        assert!(sequences.unsaved[&long.place].last <= -199);
+        assert!(sequences.counters().unsaved[&long.place].last <= -199);
         assert_eq!(sequences.next(&long), Ok(-201));
         assert_eq!(Sequences::default().next_range(&short, 100), Ok((1, 3)));
     }
@@ -326,7 +397,7 @@ mod tests {
         let sequence = sequence(1, 1, 100, false);
         let mut sequences = Sequences::default();
         sequences.set(sequence.oid, Position { last: 7, called: false });
-        assert_eq!(sequences.unsaved[&sequence.oid], Position { last: 7, called: false });
+        assert_eq!(sequences.counters().unsaved[&sequence.oid], Position { last: 7, called: false });
         assert_eq!(sequences.next(&sequence), Ok(7));
         assert_eq!(sequences.next(&sequence), Ok(8));
     }

@@ -65,3 +65,5 @@ pub mod subscriptions;
 pub mod tag;
 pub mod time_travel;
 pub mod transaction;
+#[doc(hidden)]
+pub mod worker;

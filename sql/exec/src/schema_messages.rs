@@ -109,7 +109,10 @@ pub(crate) fn send_changed_sequences(backend: &mut Backend) -> Result<(), SqlErr
 
 /// Sends the positions that are about to be stored. The changes of one transaction belong to one database.
 #[inline(never)]
-pub(crate) fn send_reservations(core: &Core) -> Result<(), TxnError> {
+pub(crate) fn send_reservations(
+    core: &Core,
+    unsaved: &[(Oid, cairn_sql_catalog::sequence::Position)],
+) -> Result<(), TxnError> {
     for database in core.databases.borrow().values() {
         let catalog = database.catalog();
         if !publishes_ddl(&catalog) {
@@ -120,7 +123,7 @@ pub(crate) fn send_reservations(core: &Core) -> Result<(), TxnError> {
             let mut candidates = catalog.sequence(counter).into_iter().chain(sequences(&catalog));
             position_text(&catalog, candidates.find(|sequence| sequence.place == counter)?, position, None)
         };
-        let texts: Vec<String> = core.sequences.borrow().unsaved().filter_map(text).collect();
+        let texts: Vec<String> = unsaved.iter().copied().filter_map(text).collect();
         core.with_shard(|shard| commit_positions(shard, database.oid, &texts))?;
     }
     Ok(())

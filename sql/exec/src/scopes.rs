@@ -27,6 +27,7 @@ use crate::transaction::replay::ReplayLog;
 use crate::transaction::state::Characteristics;
 use crate::transaction::table_locks::SessionLocks;
 use crate::transaction::temp_objects::TemporaryObjects;
+use crate::worker::attempt::SessionOnWorker;
 
 /// State that lasts until the client disconnects.
 #[derive(Default)]
@@ -54,6 +55,7 @@ pub(crate) struct ConnectionScope {
     pub(crate) output: OutputControl,
     /// The activity record shared with the primary core, if this is an offloaded session.
     pub(crate) offloaded_activity: Option<Arc<OffloadedActivity>>,
+    pub(crate) on_worker: SessionOnWorker,
 }
 
 /// State of one transaction. Unlike `ActiveTransaction`, it exists before the shard begins the transaction and after an

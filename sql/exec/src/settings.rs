@@ -43,6 +43,7 @@ use crate::quota::Quotas;
 use crate::settings::stamps::Stamps;
 use crate::settings::system::Source;
 use crate::settings::value::parse_isolation;
+use crate::worker::admit::ParallelWrites;
 
 /// The value of the debug setting `cairn.executor`, which chooses the executor of queries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -114,6 +115,9 @@ pub struct Decoded {
     /// `cairn.fast_paths`.
     #[doc(hidden)]
     pub uses_fast_paths: bool,
+    /// `cairn.parallel_writes`.
+    #[doc(hidden)]
+    pub parallel_writes: ParallelWrites,
     /// `cairn.replay_transactions`.
     pub(crate) replays_transactions: bool,
     /// `cairn.handover_position`: the statement of each transaction before which it is handed over, for testing.
@@ -570,6 +574,7 @@ impl Decoded {
             views: (0, 0),
             is_stepwise: false,
             uses_fast_paths: true,
+            parallel_writes: ParallelWrites::Auto,
             replays_transactions: true,
             handover_position: 0,
             captured_tables: None,
@@ -633,6 +638,7 @@ impl Decoded {
             "cairn.executor" => (self.executor, self.is_stepwise) = (value::executor(value), value == "stepwise"),
             "max_parallel_workers_per_gather" => self.helpers = value.parse().unwrap_or(2),
             "cairn.fast_paths" => self.uses_fast_paths = value == "on",
+            "cairn.parallel_writes" => self.parallel_writes = ParallelWrites::of(value),
             "cairn.replay_transactions" => self.replays_transactions = value == "on",
             "force_parallel_mode" => self.force_threads = value != "off",
             "cairn.handover_position" => self.handover_position = value.parse().unwrap_or(0),

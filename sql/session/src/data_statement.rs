@@ -9,8 +9,8 @@ use cairn_sql_distributed::schema::propagate;
 use cairn_sql_distributed::transaction::{follower_reads, move_cursors, snapshot};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client_ref::ClientRef;
+use cairn_sql_exec::core::activity;
 use cairn_sql_exec::core::slots::sources;
-use cairn_sql_exec::core::{activity, reader};
 use cairn_sql_exec::execute::statements::{self, Completed, ResultOptions, is_plain_read};
 use cairn_sql_exec::execute::{empty_write, modify, select, stages};
 use cairn_sql_exec::failure::Failure;
@@ -21,6 +21,7 @@ use cairn_sql_exec::plan::revalidate;
 use cairn_sql_exec::transaction::partition_locks::lock_before_distributed_snapshot;
 use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_exec::transaction::{explicit_locks, in_doubt, locks, shard_access};
+use cairn_sql_exec::worker::admit::admits_nested;
 use cairn_txn::Access;
 
 use crate::current_of;
@@ -74,8 +75,8 @@ pub(crate) async fn run(
     let needs_row = current_of::check_current_row(backend, &prepared)?;
     match backend.core.site() {
         Site::Coordinator => check_admitted(backend, &prepared)?,
-        Site::Reader => reader::check_runs_on_reader(backend, &prepared)?,
-        Site::Primary | Site::Follower | Site::Baked => {}
+        Site::Worker if !admits_nested(backend, &prepared) => return Err(Failure::Move),
+        Site::Primary | Site::Follower | Site::Baked | Site::Worker => {}
     }
     if backend.core.has_remote_tiers() {
         let StatementContext { params, options, deadline, .. } = *statement;

@@ -17,10 +17,10 @@ use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate;
 use cairn_sql_exec::transaction::state::{self, TransactionState};
 use cairn_sql_exec::transaction::{in_doubt, replay};
+use cairn_sql_exec::worker::admit::admits_nested;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 
 use crate::data_statement::{self, Scope};
-use crate::local::reader::{Admission, classify};
 use crate::local::statements::{admit_nested, check_admitted};
 use crate::state::SessionStateExt;
 use crate::{audit, utility};
@@ -39,10 +39,8 @@ pub(crate) async fn run(
             prepared = admit_nested(backend, prepared, params).await?
         }
         Site::Coordinator => check_admitted(backend, &prepared)?,
-        Site::Reader if classify(backend, &prepared, options) == Admission::Refused => {
-            return Err(Failure::RetryOnPrimary);
-        }
-        Site::Primary | Site::Follower | Site::Baked | Site::Reader => {}
+        Site::Worker if !admits_nested(backend, &prepared) => return Err(Failure::Move),
+        Site::Primary | Site::Follower | Site::Baked | Site::Worker => {}
     }
     check_not_failed(&backend.state, &prepared)?;
     send_binder_notices(&prepared, &mut client);
@@ -92,7 +90,7 @@ pub(crate) fn assert_needs_no_dispatch(
     let statement = prepared.statement().expect("an empty statement takes the general path");
     let is_admitted = match backend.core.site() {
         Site::Coordinator => false,
-        Site::Reader => classify(backend, prepared, options) == Admission::Read,
+        Site::Worker => admits_nested(backend, prepared),
         Site::Primary | Site::Follower | Site::Baked => true,
     };
     let steps = [

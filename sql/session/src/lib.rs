@@ -120,6 +120,8 @@ pub use cairn_sql_exec::transaction::notify::Notification;
 #[doc(hidden)]
 pub use cairn_sql_exec::transaction::table_locks::MovingLocks;
 #[doc(hidden)]
+pub use cairn_sql_exec::worker;
+#[doc(hidden)]
 pub use cairn_sql_parser::utility::TraceCommand;
 pub use cairn_sql_short::{Cell, RowView};
 pub use cairn_txn::SnapshotGuard;

@@ -24,7 +24,7 @@ use cairn_sql_types::user::UserKind;
 use cairn_sql_types::{Datum, SqlError, SqlState, Type, TypeId, io, large};
 
 use crate::local::objects::{self, StatementImage};
-use crate::local::{is_copy, reader, statements};
+use crate::local::{is_copy, statements};
 use crate::session::Session;
 use crate::state::{NamedObjects, SessionStateExt};
 use crate::{dispatch, replan};
@@ -255,8 +255,8 @@ pub(crate) fn charge_statement(backend: &Backend, name: &str, prepared: &Prepare
 pub(crate) fn admit_parse(backend: &mut Backend, name: &str, prepared: &Prepared) -> Result<(), SqlError> {
     let is_admitted = match backend.mobility {
         Mobility::OnCoordinator => copy_may_store(backend, name) && statements::may_parse(backend, prepared),
-        _ if reader::number(&backend.core, backend.session_state.get()).is_none() => true,
-        _ => copy_may_store(backend, name) && reader::may_parse(backend, prepared),
+        _ if !backend.repeats_failures() => true,
+        _ => copy_may_store(backend, name) && cairn_sql_exec::worker::admit::admits_parse(backend, prepared),
     };
     if is_admitted { Ok(()) } else { Err(move_request()) }
 }

@@ -24,10 +24,11 @@ use cairn_sql_exec::transaction::handover::Mobility;
 use cairn_sql_exec::transaction::replay::OnOwnShard;
 use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_exec::transaction::{control, deferred, deferred_triggers, replay};
+use cairn_sql_exec::worker::attempt::resume_deadline;
 use cairn_sql_parser::with_escapes;
 use cairn_sql_types::Datum;
 
-use crate::local::{departure, is_copy, reader, reader_policy, statements};
+use crate::local::{departure, is_copy, reader_policy, statements};
 use crate::long_messages::{self, LONG_BYTES};
 use crate::portal::{NamedStatement, Portal, PortalState, no_portal};
 use crate::session::Session;
@@ -91,6 +92,7 @@ impl Session {
         let prepared = replan::revalidate_statement(backend, &named);
         activity::report_active(backend, &prepared.text);
         let options = ResultOptions { formats: &formats, rows_max, describe: false, alone: last };
+        let _deadline = resume_deadline(backend);
         let statement = StatementContext::new(backend, &prepared, &params, options);
         let completed = if may_move(backend, &statement) {
             let completed = statements::run(backend, &statement, client).await;
@@ -147,9 +149,9 @@ impl Session {
 /// Runs a Query message that has no cached plan, except for the statements that have run on another core. It may pin
 /// the session to the catalog shard.
 async fn parse_and_run(backend: &mut Backend, text: &str, client: &mut impl Client) -> Result<(), Failure> {
-    let is_on_reader = reader::number(&backend.core, backend.session_state.get()).is_some();
+    let is_on_worker = backend.repeats_failures();
     if text.len() > LONG_BYTES {
-        if is_on_reader {
+        if is_on_worker {
             return Err(Failure::Move);
         }
         departure::pin(backend);
@@ -157,7 +159,7 @@ async fn parse_and_run(backend: &mut Backend, text: &str, client: &mut impl Clie
     }
     let mut done = std::mem::take(&mut backend.session_state.get_mut().movement.statements_done);
     let mut script =
-        Script::new(backend, text).map_err(|error| if is_on_reader { Failure::Move } else { error.into() })?;
+        Script::new(backend, text).map_err(|error| if is_on_worker { Failure::Move } else { error.into() })?;
     if script.count() == 0 {
         client.empty_query();
         return Ok(());
@@ -240,7 +242,7 @@ pub(crate) async fn run_simple(
     }
     let formats = Formats::default();
     let options = ResultOptions { formats: &formats, rows_max: None, describe: true, alone };
-    let mark = client.mark();
+    let (mark, _deadline) = (client.mark(), resume_deadline(backend));
     let statement = StatementContext::new(backend, &prepared, params, options);
     let completed = if may_move(backend, &statement) {
         statements::run(backend, &statement, client).await?

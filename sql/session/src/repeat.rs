@@ -12,6 +12,7 @@ use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::client::{Client, Formats, NullClient};
 use cairn_sql_exec::client_ref::ClientRef;
 use cairn_sql_exec::core::activity;
+use cairn_sql_exec::core::activity::report_idle;
 use cairn_sql_exec::cumulative::{record_batch, record_statement};
 use cairn_sql_exec::execute::modify::write_tag;
 use cairn_sql_exec::execute::statements::{ResultOptions, is_plain_read};
@@ -21,7 +22,6 @@ use cairn_sql_exec::pipeline::{self, Attempt, StatementContext, batch};
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate::is_plan_current;
 use cairn_sql_exec::tag::Tag;
-use cairn_sql_exec::transaction::on_reader::report_idle;
 use cairn_sql_types::{Datum, SqlError, Type, TypeId, guard, io};
 
 use crate::lending::{Finished, Loan, LoanSlot, is_lendable, unnamed_statement};

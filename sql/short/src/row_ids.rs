@@ -1,21 +1,28 @@
 //! Hidden row ids, the keys of tables without primary key.
 
-use std::collections::hash_map::Entry;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cairn_base::SpaceId;
 use cairn_base::key::{KeyOrder, KeyReader, KeyWriter};
+use cairn_sql_types::error_cause::Cause;
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Access, Direction, Isolation, KeyRange, Shard, Txn};
 use rustc_hash::FxHashMap;
 
 use crate::api::Stop;
 
-/// The core's row id counters, one per space. An id is never reused while the process runs, even after a rollback.
+/// A shard's row id counters, one per space. An id is never reused while the process runs, even after a rollback.
 /// After a restart, counting continues after the greatest stored id.
 #[derive(Debug, Default)]
 pub struct RowIds {
-    next: FxHashMap<SpaceId, i64>,
+    /// The counters that this core has used.
+    next: Counters,
+    shared: Arc<Mutex<Counters>>,
+    is_on_worker: bool,
 }
+
+type Counters = FxHashMap<SpaceId, Arc<AtomicI64>>;
 
 impl RowIds {
     /// Creates an empty set. Each counter is initialized on first use.
@@ -23,35 +30,56 @@ impl RowIds {
         Self::default()
     }
 
+    /// Returns a worker core's handle to the same counters.
+    #[doc(hidden)]
+    pub fn share(&self) -> Self {
+        Self { next: Counters::default(), shared: Arc::clone(&self.shared), is_on_worker: true }
+    }
+
     /// Allocates the next id of a space. The first call reads the last row in a separate transaction, so that the read
     /// does not enter the statement's read set.
+    #[inline]
     pub(crate) fn take(&mut self, shard: &mut Shard, txn: &Txn, space: SpaceId) -> Result<i64, Stop> {
-        let next = self.next(shard, txn, space)?;
-        let id = *next;
-        *next += 1;
-        Ok(id)
+        match self.next.get(&space) {
+            Some(next) => Ok(next.fetch_add(1, Ordering::Relaxed)),
+            None => Ok(self.counter(shard, txn, space)?.fetch_add(1, Ordering::Relaxed)),
+        }
     }
 
     /// Copies the counter of `old` to `new`, for rows that move between spaces with their ids.
     pub fn rename(&mut self, shard: &mut Shard, txn: &Txn, old: SpaceId, new: SpaceId) -> Result<(), Stop> {
-        let next = *self.next(shard, txn, old)?;
-        self.next.insert(new, next);
+        let next = self.counter(shard, txn, old)?.load(Ordering::Relaxed);
+        self.next.remove(&new);
+        self.shared().insert(new, Arc::new(AtomicI64::new(next)));
         Ok(())
     }
 
-    fn next(&mut self, shard: &mut Shard, txn: &Txn, space: SpaceId) -> Result<&mut i64, Stop> {
-        Ok(match self.next.entry(space) {
-            Entry::Occupied(next) => next.into_mut(),
-            Entry::Vacant(unknown) => {
-                let last = if txn.created(space) { 0 } else { last_id(shard, txn, space)? };
-                unknown.insert(last + 1)
+    #[cold]
+    fn counter(&mut self, shard: &mut Shard, txn: &Txn, space: SpaceId) -> Result<Arc<AtomicI64>, Stop> {
+        let known = self.shared().get(&space).cloned();
+        let counter = match known {
+            Some(counter) => counter,
+            // Only the primary core knows the rows of prepared transactions.
+            None if self.is_on_worker => {
+                return Err(SqlError::internal("row id counter is not initialized").with_cause(Cause::Move).into());
             }
-        })
+            None => {
+                let last = if txn.created(space) { 0 } else { last_id(shard, txn, space)? };
+                Arc::clone(self.shared().entry(space).or_insert(Arc::new(AtomicI64::new(last + 1))))
+            }
+        };
+        self.next.insert(space, Arc::clone(&counter));
+        Ok(counter)
     }
 
     /// Removes the counter of a dropped space.
     pub fn forget(&mut self, space: SpaceId) {
         self.next.remove(&space);
+        self.shared().remove(&space);
+    }
+
+    fn shared(&self) -> MutexGuard<'_, Counters> {
+        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -196,6 +196,9 @@ fn login_future<'a>(
                 let attention = listener.attention.clone();
                 let mut connection = Connection::new(buffered, session, attention);
                 connection.hosts.clone_from(&listener.hosts);
+                // The streams of the embedded library must see when their session waits for input, so none is relayed.
+                connection.stays_on_primary =
+                    (login.is_admin || slot.is_some()) && matches!(connection.buffered.stream(), Stream::Inside(_));
                 if replication.is_some() {
                     (connection.replication, connection.hosts) = (replication, None);
                 } else if listener.keeps_readers {

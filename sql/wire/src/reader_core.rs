@@ -1,8 +1,8 @@
-//! The tasks that run client connections on reader cores.
+//! The tasks that run client connections on worker cores, which the released names call readers.
 //!
 //! ```text
-//!   primary core                         reader core
-//!   Connection --- MovingConnection ---> the session's copy: reads, and blocks until their first write
+//!   primary core                         worker core
+//!   Connection --- MovingConnection ---> the session's copy: transactions, until one needs the primary core
 //!      ^ sleeps                             |
 //!      +---------- MovingConnection --------+  with the open transaction and the interrupted message
 //! ```
@@ -21,6 +21,9 @@ use crate::ErasedFuture;
 use crate::connection::{Connection, MovingConnection};
 use crate::io_offload::{RelayTask, relay};
 use crate::shard_coordinator::Coordinators;
+
+/// With this many workers, committing for them is a full share of the work.
+const WORKERS_FOR_DEDICATED_PRIMARY: usize = 4;
 
 /// Work that the primary core sends to a reader core.
 pub enum OffloadTask {
@@ -75,9 +78,12 @@ impl ReaderCores {
         &self.channels[self.next.get() % self.channels.len()]
     }
 
-    /// Chooses the core for a session's reads, round-robin. Returns `None` for the primary core.
-    pub(crate) fn choose(&self) -> Option<ReaderLink> {
-        let core = self.next.replace((self.next.get() + 1) % (self.channels.len() + 1));
+    /// Chooses the core for a session, round-robin. Returns `None` for the primary core.
+    pub(crate) fn choose(&self, needs_worker: bool) -> Option<ReaderLink> {
+        let mut core = self.next.replace((self.next.get() + 1) % (self.channels.len() + 1));
+        if core == 0 && (needs_worker || self.channels.len() >= WORKERS_FOR_DEDICATED_PRIMARY) {
+            core = self.next.replace((self.next.get() + 1) % (self.channels.len() + 1));
+        }
         Some(ReaderLink { channel: self.channels[core.checked_sub(1)?].clone(), copy: None })
     }
 }
@@ -131,11 +137,21 @@ fn reader_core_future(
     mut tasks: mpsc::UnboundedReceiver<OffloadTask>,
 ) -> ErasedFuture<'static, ()> {
     Box::pin(async move {
-        let host = Rc::new(Reader { core: ReaderCore::new(core, shared, number), may_answer });
+        let (core, (_stop, stopped)) = (ReaderCore::new(core, shared, number), oneshot::channel());
+        let maintenance = core.maintenance();
+        tokio::task::spawn_local(async move {
+            tokio::select! {
+                () = maintenance => {}
+                _ = stopped => {}
+            }
+        });
+        let host = Rc::new(Reader { core, may_answer, _stop });
         while let Some(task) = tasks.recv().await {
             let host = host.clone();
             match task {
-                OffloadTask::Session(session) => tokio::task::spawn_local(async move { host.serve(*session).await }),
+                OffloadTask::Session(session) => {
+                    tokio::task::spawn_local(async move { host.core.run_task(host.serve(*session)).await })
+                }
                 OffloadTask::Connection(load) => tokio::task::spawn_local(relay(load)),
             };
         }
@@ -147,6 +163,8 @@ pub(crate) struct Reader {
     pub(crate) core: ReaderCore,
     /// Checks the leader lease. It is called after reading, because the process may have been paused before the read.
     pub(crate) may_answer: Box<dyn Fn() -> bool>,
+    /// Ends the core's maintenance after its last session.
+    _stop: oneshot::Sender<()>,
 }
 
 impl Reader {

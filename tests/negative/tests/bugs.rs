@@ -19,7 +19,8 @@ struct Caught {
 }
 
 /// Bugs that need a hundred seeds or more. Only `make negative` tries them.
-const RARE: [Fault; 9] = [
+const RARE: [Fault; 10] = [
+    Fault::WorkerLocksStaleRow,
     Fault::NoDeadlockSearch,
     Fault::ForgetExcusedRow,
     Fault::AnswerUnstableReads,

@@ -105,6 +105,7 @@ impl Tx<'_> {
 
     /// Reads the rows with a flag through a snapshot view, like an analytical query.
     pub async fn select_on_a_thread(&mut self, table: SpaceId, flag: u8) -> Result<(), Stop> {
+        self.move_to_owner().await;
         self.world.turn().await;
         let frozen = self.with(|shard, txn| shard.frozen(txn, &[table])).map_err(|error| self.stop(error))?;
         if frozen.ready > LogIndex::ZERO {

@@ -42,6 +42,7 @@ pub mod swarm;
 pub mod trace;
 pub mod trim;
 pub mod two_phase;
+pub mod workers;
 pub mod world;
 
 pub mod checkpoint;

@@ -133,6 +133,8 @@ impl std::fmt::Display for BootError {
 pub struct Node {
     /// Transactions.
     pub shard: Shard,
+    /// The cores that execute transactions for it.
+    pub workers: crate::workers::Workers,
     /// The shared handle to the WAL.
     pub log: Log,
     /// The group commit delay.
@@ -202,7 +204,18 @@ impl Node {
         let mut shard = open_shard(shard_config(config), &engines, &log, hand, Rc::new(clock.clone()));
         install_policy(&mut shard, config);
         let delay = Rc::new(RefCell::new(CommitDelay::new(true)));
-        Ok(Self { shard, log, delay, engines, device: DeviceSteps::default(), kicked, applier, disk, dir })
+        Ok(Self {
+            shard,
+            workers: Default::default(),
+            log,
+            delay,
+            engines,
+            device: DeviceSteps::default(),
+            kicked,
+            applier,
+            disk,
+            dir,
+        })
     }
 
     fn log_home(&self, config: &NodeConfig, noted: Noted) -> LogHome {
@@ -313,7 +326,7 @@ fn install_policy(shard: &mut Shard, config: &NodeConfig) {
     }
 }
 
-fn shard_config(config: &NodeConfig) -> ShardConfig {
+pub(crate) fn shard_config(config: &NodeConfig) -> ShardConfig {
     ShardConfig {
         run_ops_min: config.run_ops_min,
         reads_bytes_max: config.reads_bytes_max,

@@ -102,6 +102,8 @@ impl Scheduler {
         let mut swarm = Swarm::draw(&mut rng.split());
         trim.apply(&mut swarm);
         let world = World::new(swarm, TwoPhase::of(seed), SimClock::at(BEGINNING_MICROS), Trace::new(print));
+        // A policy has state in one shard.
+        world.workers.set(if world.swarm.node.policy.is_none() { crate::workers::count_for(seed) } else { 0 });
         Self {
             world: Rc::new(world),
             medium: SimDisk::new(),
@@ -164,7 +166,7 @@ impl Scheduler {
         let instants = clients.chain(deadline).chain([self.device_ready]).filter(|instant| *instant > now);
         let next = instants.min().unwrap_or(u64::MAX);
         self.world.clock.advance_nanos((next - now).min(TICK_NANOS));
-        self.world.with_shard(|shard| shard.tick());
+        self.world.tick();
     }
 
     fn collect_choices(&mut self) {
@@ -222,7 +224,7 @@ impl Scheduler {
             Action::Report => self.report(),
             Action::Checkpoint => self.begin_checkpoint(),
             Action::Background => self.step_checkpoint(),
-            Action::Tick => self.world.with_shard(|shard| shard.tick()),
+            Action::Tick => self.world.tick(),
             Action::Collect => self.collect(),
             Action::Audit => self.audit(),
             Action::Crash => return self.crash(),
@@ -460,6 +462,7 @@ impl Scheduler {
         let client = Client { world: self.world.clone(), rng: self.rng.split(), id: usize::MAX };
         self.tasks = vec![Task::new(final_checks(client))];
         self.drain("the last reader")?;
+        self.world.tick();
         {
             let world = &self.world;
             let node = world.node.borrow();

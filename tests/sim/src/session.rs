@@ -106,6 +106,8 @@ pub struct Savepoint {
 pub struct Tx<'w> {
     pub(crate) world: &'w World,
     pub(crate) txn: Option<Txn>,
+    /// Set while it runs on a worker.
+    pub(crate) visit: Option<crate::workers::Visit>,
     pub(crate) mode: Mode,
     pub(crate) number: u64,
     pub(crate) began: u64,
@@ -125,12 +127,14 @@ impl Client {
         world.turn().await;
         let number = world.fresh_number();
         let began = world.with_trace(|trace| trace.lines());
-        let txn =
-            world.with_shard(|shard| shard.begin(mode.isolation, mode.access)).map_err(|error| stop(world, error))?;
+        let visit = world.begin_visit(number);
+        let txn = world.with_core(visit.as_ref(), true, |shard| shard.begin(mode.isolation, mode.access));
+        let txn = txn.map_err(|error| stop(world, error))?;
         world.trace(format_args!("c{} t{number} begin {:?} {:?}", self.id, mode.isolation, mode.access));
         Ok(Tx {
             world,
             txn: Some(txn),
+            visit,
             mode,
             number,
             began,
@@ -200,9 +204,15 @@ impl<'w> Tx<'w> {
 
     pub(crate) fn with<T>(&mut self, work: impl FnOnce(&mut cairn_txn::Shard, &mut Txn) -> T) -> T {
         let txn = self.txn.as_mut().expect("the transaction is open");
-        let result = self.world.with_shard(|shard| work(shard, txn));
+        let result = self.world.with_core(self.visit.as_ref(), false, |shard| work(shard, txn));
         self.note_snapshot();
         result
+    }
+
+    /// Like [`Self::with`], after a worker has caught up with its owner.
+    fn with_newest<T>(&mut self, work: impl FnOnce(&mut cairn_txn::Shard, &mut Txn) -> T) -> T {
+        self.world.with_core(self.visit.as_ref(), true, |_| ());
+        self.with(work)
     }
 
     fn note_snapshot(&self) {
@@ -224,7 +234,7 @@ impl<'w> Tx<'w> {
     /// Runs a statement, restarting it when necessary.
     pub async fn statement<T>(&mut self, mut body: impl AsyncFnMut(&mut Self) -> Result<T, Stop>) -> Result<T, Stop> {
         self.world.turn().await;
-        self.with(|shard, txn| shard.begin_statement(txn)).map_err(|error| self.stop(error))?;
+        self.with_newest(|shard, txn| shard.begin_statement(txn)).map_err(|error| self.stop(error))?;
         self.statements += 1;
         if self.statements == 1 {
             reads::snapshot_is_fresh(self.world, self.number, self.mode, self.snapshot());
@@ -269,7 +279,7 @@ impl<'w> Tx<'w> {
         self.own = self.own_before.clone();
         self.seen.truncate(self.seen_before);
         self.operations.truncate(self.operations_before);
-        self.with(|shard, txn| shard.restart_statement(txn)).map_err(|error| self.stop(error))
+        self.with_newest(|shard, txn| shard.restart_statement(txn)).map_err(|error| self.stop(error))
     }
 
     /// Reads a row.
@@ -296,8 +306,9 @@ impl<'w> Tx<'w> {
     pub async fn get_locked(&mut self, space: SpaceId, key: &[u8]) -> Result<Option<Vec<u8>>, Stop> {
         self.world.turn().await;
         let mut row = Vec::new();
-        let found =
-            self.with(|shard, txn| shard.get_locked(txn, space, key, &mut row)).map_err(|error| self.stop(error))?;
+        let found = self
+            .with_newest(|shard, txn| shard.get_locked(txn, space, key, &mut row))
+            .map_err(|error| self.stop(error))?;
         self.see_newest(space, key, found.then_some(row))
     }
 
@@ -343,6 +354,7 @@ impl<'w> Tx<'w> {
         range: &Range,
         direction: Direction,
     ) -> Result<Rows, Stop> {
+        self.move_to_owner().await;
         self.world.turn().await;
         let frozen = self.with(|shard, txn| shard.frozen(txn, &[space])).map_err(|error| self.stop(error))?;
         if frozen.ready > LogIndex::ZERO {
@@ -394,7 +406,7 @@ impl<'w> Tx<'w> {
         self.world.turn().await;
         let mut row = Vec::new();
         let found = self
-            .with(|shard, txn| shard.constraint_get(txn, space, key, &mut row))
+            .with_newest(|shard, txn| shard.constraint_get(txn, space, key, &mut row))
             .map_err(|error| self.stop(error))?;
         self.see_newest(space, key, found.then_some(row))
     }
@@ -478,6 +490,7 @@ impl<'w> Tx<'w> {
 
     /// Creates a space.
     pub async fn create_space(&mut self, space: SpaceId) -> Result<(), Stop> {
+        self.move_to_owner().await;
         self.world.turn().await;
         self.with(|shard, txn| shard.create_space(txn, space, SpaceOptions::default()))
             .map_err(|error| self.stop(error))?;
@@ -487,6 +500,7 @@ impl<'w> Tx<'w> {
 
     /// Drops a space.
     pub async fn drop_space(&mut self, space: SpaceId) -> Result<(), Stop> {
+        self.move_to_owner().await;
         self.world.turn().await;
         self.with(|shard, txn| shard.drop_space(txn, space)).map_err(|error| self.stop(error))?;
         self.own.dropped.push(space);
@@ -529,22 +543,14 @@ impl<'w> Tx<'w> {
         let world = self.world;
         world.turn().await;
         if world.two_phase.borrow_mut().next_is_two_phase() {
+            self.move_to_owner().await;
             return self.commit_in_two_phases().await;
         }
-        let mut txn = self.txn.take().expect("a transaction ends once");
         let tracked = self.mode.isolation == Isolation::Serializable && self.mode.access == Access::ReadWrite;
         let writes = self.own.writes();
-        let result = match world.with_shard(|shard| shard.take_writes(&mut txn)) {
-            None => world.with_shard(|shard| shard.commit(txn)),
-            Some(draft) => {
-                let mut encoded = draft.encode();
-                let log = world.node.borrow().as_ref().expect("clients run only while the node does").log.clone();
-                // If writing the separate file fails, the record goes into the WAL itself.
-                let _ = log.large().map(|large| large.write_file(&mut encoded, 0));
-                // Let other clients run between encoding and commit.
-                world.turn().await;
-                world.with_shard(|shard| shard.commit_encoded(txn, encoded))
-            }
+        let result = match self.commit_on_worker().await {
+            Some(result) => result,
+            None => self.commit_on_owner().await,
         };
         let result = two_phase::after_decisions(world, result).await;
         self.forget();
@@ -585,11 +591,27 @@ impl<'w> Tx<'w> {
         Ok(())
     }
 
+    async fn commit_on_owner(&mut self) -> Result<cairn_txn::Commit, TxnError> {
+        let (world, mut txn) = (self.world, self.txn.take().expect("a transaction ends once"));
+        match world.with_shard(|shard| shard.take_writes(&mut txn)) {
+            None => world.with_shard(|shard| shard.commit(txn)),
+            Some(draft) => {
+                let mut encoded = draft.encode();
+                let log = world.node.borrow().as_ref().expect("clients run only while the node does").log.clone();
+                // If writing the separate file fails, the record goes into the WAL itself.
+                let _ = log.large().map(|large| large.write_file(&mut encoded, 0));
+                // Let other clients run between encoding and commit.
+                world.turn().await;
+                world.with_shard(|shard| shard.commit_encoded(txn, encoded))
+            }
+        }
+    }
+
     /// Rolls the transaction back.
     pub async fn abort(mut self) {
         self.world.turn().await;
         let txn = self.txn.take().expect("a transaction ends once");
-        self.world.with_shard(|shard| shard.abort(txn));
+        self.world.with_core(self.visit.as_ref(), false, |shard| shard.abort(txn));
         self.forget();
         self.world.trace(format_args!("t{} aborted", self.number));
     }

@@ -93,6 +93,8 @@ pub struct World {
     pub steps: Cell<u64>,
     /// Set in the liveness phase, when clients start no new transactions.
     pub draining: Cell<bool>,
+    /// The number of worker cores.
+    pub workers: Cell<usize>,
     trace: RefCell<Trace>,
     violation: RefCell<Option<Violation>>,
     /// The event that the running client waits for when it yields.
@@ -114,6 +116,7 @@ impl World {
             two_phase: RefCell::new(two_phase),
             steps: Cell::new(0),
             draining: Cell::new(false),
+            workers: Cell::new(0),
             trace: RefCell::new(trace),
             violation: RefCell::default(),
             wait: Cell::new(Wait::Turn),
@@ -155,9 +158,11 @@ impl World {
     /// Runs `work` on the shard and records the events that it produces.
     pub fn with_shard<T>(&self, work: impl FnOnce(&mut Shard) -> T) -> T {
         let mut node = self.node.borrow_mut();
-        let shard = &mut node.as_mut().expect("clients run only while the node does").shard;
-        let result = work(shard);
-        for event in shard.take_events() {
+        let node = node.as_mut().expect("clients run only while the node does");
+        let result = work(&mut node.shard);
+        let of_workers =
+            if self.workers.get() > 0 { crate::workers::Workers::collect_events(node) } else { Vec::new() };
+        for event in node.shard.take_events().chain(of_workers) {
             self.record_event(event);
         }
         result

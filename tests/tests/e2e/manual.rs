@@ -37,6 +37,7 @@ const PAGES: &[(&str, usize)] = &[
     ("docs/user/compatibility.md", 1),
     ("docs/user/configuration.md", 1),
     ("docs/user/console.md", 1),
+    ("docs/user/cores.md", 1),
     ("docs/user/drivers.md", 0),
     ("docs/user/embedded.md", 0),
     ("docs/user/engines.md", 4),

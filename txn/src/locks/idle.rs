@@ -1,8 +1,8 @@
 //! A cache of idle table locks. Transactions take the same ones repeatedly, so entries are reused instead of
 //! being recreated.
 
-/// The size of the cache.
-const ROOM: usize = 64;
+/// The size of one partition's cache.
+const ROOM: usize = 8;
 
 /// The slots that most recently became idle. Some may be in use again.
 #[derive(Debug, Default)]

@@ -1,43 +1,43 @@
-//! The lock table of a shard.
+//! The lock table of a shard, and one core's handle to it.
 
-use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::task::Waker;
 
-use cairn_base::{SpaceId, fault};
-use rustc_hash::FxHashMap;
+use cairn_base::SpaceId;
 
-use super::graph;
-use super::idle::Idle;
-use super::index::Index;
+use super::inbox::Inbox;
 use super::mode::{LockMode, Ticket, TxnId, Wait};
-use super::queue::{Entry, Waiter};
+use super::partition::{LockKey, PARTITIONS, Partition, Place, Remains};
+use super::queue::Entry;
 use super::table_mode::{RequestMode, TableLockMode};
+use super::waits::{WaitList, Waits};
 use crate::blocks::Blocks;
-use crate::bounds::key_hash;
 use crate::error::WaitEdge;
 use crate::event::Event;
 use crate::shard::{SeenLock, SeenLocks};
+use crate::sync::atomic::{AtomicU64, Ordering};
+use crate::sync::{Mutex, MutexGuard, lock};
 
-/// An idle lock table retains memory for at most this many locks.
-const IDLE_SLOTS_MAX: usize = 65_536;
+/// The locks of all cores. A thread that needs `waits` and a partition locks them in this order.
+#[derive(Debug)]
+pub(crate) struct LockTable {
+    partitions: [CacheAligned<Mutex<Partition>>; PARTITIONS],
+    waits: CacheAligned<Mutex<WaitList>>,
+    /// The earliest deadline in `waits`, or the maximum.
+    next_deadline: AtomicU64,
+}
 
-/// For a transaction with more locks than this, deadlock detection runs without first checking them for waiters.
-const LOOKED_AT: usize = 1_024;
+#[derive(Debug, Default)]
+#[repr(align(128))]
+struct CacheAligned<T>(T);
 
-/// The lock table. See the module's documentation.
+/// One core's handle to the lock table. See the module's documentation.
 #[derive(Debug, Default)]
 pub(crate) struct LockManager {
-    index: Index,
-    entries: Blocks<Option<Entry>>,
-    free: Blocks<u32>,
-    idle: Idle,
-    /// The memory of a large table that became idle. [`Self::shed`] frees it incrementally.
-    remains: (Blocks<Option<Entry>>, Blocks<u32>),
-    waiting: FxHashMap<TxnId, Waiting>,
-    tickets: FxHashMap<Ticket, TxnId>,
-    /// Locks that were granted to a waiter and are not in its [`HeldLocks`] yet.
-    granted: FxHashMap<Ticket, Held>,
-    deadlines: BTreeSet<(u64, Ticket)>,
-    last_ticket: u64,
+    table: Arc<LockTable>,
+    inbox: Arc<Inbox>,
+    /// [`Self::shed`] frees these incrementally.
+    remains: Vec<Remains>,
 }
 
 /// A lock request.
@@ -49,6 +49,13 @@ pub(crate) struct Request<'a, M> {
     pub(crate) wait: Wait,
     /// The deadline of the wait, in monotonic nanoseconds.
     pub(crate) deadline: Option<u64>,
+}
+
+impl<'a, M> Request<'a, M> {
+    #[inline]
+    pub(super) fn lock_key(&self) -> LockKey<'a> {
+        LockKey::new(self.space, self.key)
+    }
 }
 
 /// The result of a lock request.
@@ -69,28 +76,19 @@ pub(crate) enum Acquired {
 #[derive(Debug, Default)]
 pub(crate) struct HeldLocks {
     pub(crate) txn: TxnId,
-    log: Blocks<Held>,
-    pending: Option<Ticket>,
+    pub(super) log: Blocks<Held>,
+    pub(super) pending: Option<Ticket>,
     /// Whether its lock timeout is shorter than the deadlock timeout.
     pub(crate) has_short_timeout: bool,
-    /// The slot that was granted during a wait and has not been requested again yet.
-    arrived: Option<u32>,
+    /// The lock that was granted during a wait and has not been requested again yet.
+    pub(super) arrived: Option<Place>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Held {
-    slot: u32,
+pub(super) struct Held {
+    pub(super) place: Place,
     /// The mode held before an upgrade, or `None` for a new lock.
-    before: Option<TableLockMode>,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Waiting {
-    slot: u32,
-    ticket: Ticket,
-    mode: TableLockMode,
-    deadline: Option<u64>,
-    has_short_timeout: bool,
+    pub(super) before: Option<TableLockMode>,
 }
 
 impl HeldLocks {
@@ -109,9 +107,86 @@ impl HeldLocks {
         self.has_short_timeout = false;
         self.log.clear(256);
     }
+
+    /// Takes a lock that needs no wait. Otherwise returns the place of its entry.
+    #[inline]
+    pub(super) fn try_acquire<M: RequestMode>(
+        &mut self,
+        partition: &mut Partition,
+        key: LockKey<'_>,
+        requested: M,
+    ) -> Result<Acquired, Place> {
+        let place = |slot: u32| Place { partition: key.partition(), slot };
+        let Some(slot) = partition.find(key) else {
+            let entry = Entry::new(key.space, key.key, key.hash, (self.txn, requested.into()), M::IS_TABLE);
+            self.log.push(Held { place: place(partition.add(entry)), before: None });
+            return Ok(Acquired::Now);
+        };
+        let (entry, place) = (partition.entry(slot), place(slot));
+        let own = entry.holders.mode_of(self.txn);
+        let mode = mode_after(own, requested);
+        if own == Some(mode) {
+            let is_fresh = self.arrived.take_if(|arrived| *arrived == place).is_some();
+            return Ok(if is_fresh { Acquired::Now } else { Acquired::Before });
+        }
+        if !entry.free_for(mode, own, M::IS_TABLE) {
+            return Err(place);
+        }
+        match own {
+            Some(_) => entry.holders.set(self.txn, Some(mode)),
+            None => entry.holders.add(self.txn, mode),
+        }
+        self.log.push(Held { place, before: own });
+        Ok(Acquired::Now)
+    }
+}
+
+impl Default for LockTable {
+    fn default() -> Self {
+        let partitions = std::array::from_fn(|_| CacheAligned::default());
+        Self { partitions, waits: CacheAligned::default(), next_deadline: AtomicU64::new(u64::MAX) }
+    }
+}
+
+impl LockTable {
+    #[inline]
+    pub(super) fn partition(&self, number: u8) -> MutexGuard<'_, Partition> {
+        lock(&self.partitions[usize::from(number) % PARTITIONS].0)
+    }
+
+    /// The entry must have a holder or a waiter that cannot leave meanwhile.
+    #[inline]
+    pub(super) fn with_entry<T>(&self, place: Place, work: impl FnOnce(&mut Entry) -> T) -> T {
+        work(self.partition(place.partition).entry(place.slot))
+    }
+
+    #[inline]
+    fn with_key<T>(&self, space: SpaceId, key: &[u8], work: impl FnOnce(&mut Entry) -> T) -> Option<T> {
+        let key = LockKey::new(space, key);
+        let mut partition = self.partition(key.partition());
+        partition.find(key).map(|slot| work(partition.entry(slot)))
+    }
+
+    fn waits(&self) -> MutexGuard<'_, WaitList> {
+        lock(&self.waits.0)
+    }
 }
 
 impl LockManager {
+    /// Creates another core's handle to a table.
+    pub(crate) fn sharing(table: Arc<LockTable>) -> Self {
+        Self { table, inbox: Arc::default(), remains: Vec::new() }
+    }
+
+    pub(crate) fn table(&self) -> &Arc<LockTable> {
+        &self.table
+    }
+
+    /// Adds the ends of this core's waits that other cores have caused. The next one wakes `waker`.
+    pub(crate) fn collect_events(&self, events: &mut Vec<Event>, waker: &Waker) {
+        self.inbox.collect(events, waker);
+    }
+
     /// Requests a lock. Repeating the pending request retains its queue position; any other request cancels it.
     pub(crate) fn acquire<M: RequestMode>(
         &mut self,
@@ -120,148 +195,50 @@ impl LockManager {
         events: &mut Vec<Event>,
     ) -> Acquired {
         if held.pending.is_some()
-            && let Some(ticket) = self.repeat_or_cancel(held, &request, events)
+            && let Some(ticket) = self.with_waits(events, |waits| waits.repeat_or_cancel(held, &request))
         {
             return Acquired::Queued(ticket);
         }
-        let hash: u64 = key_hash(request.space, request.key);
-        let Some(slot) = self.index.find(hash, |slot| self.is_at(*slot, request.space, request.key)) else {
-            let entry = Entry::new(request.space, request.key, hash, (held.txn, request.mode.into()), M::IS_TABLE);
-            held.log.push(Held { slot: self.add(entry), before: None });
-            return Acquired::Now;
-        };
-        let entry = self.entry(slot);
-        let own = entry.holders.mode_of(held.txn);
-        let mode = mode_after(own, request.mode);
-        if own == Some(mode) {
-            let fresh = held.arrived.take_if(|arrived| *arrived == slot).is_some();
-            return if fresh { Acquired::Now } else { Acquired::Before };
-        }
-        if entry.free_for(mode, own, M::IS_TABLE) {
-            if own.is_some() {
-                entry.holders.set(held.txn, Some(mode))
-            } else {
-                entry.holders.add(held.txn, mode)
-            }
-            held.log.push(Held { slot, before: own });
-            return Acquired::Now;
-        }
-        match request.wait {
-            Wait::Wait => self.enqueue(held, slot, own, request, events),
-            Wait::NoWait | Wait::SkipLocked => Acquired::Busy,
+        let key: LockKey<'_> = request.lock_key();
+        let tried = held.try_acquire(&mut self.table.partition(key.partition()), key, request.mode);
+        match (tried, request.wait) {
+            (Ok(acquired), _) => acquired,
+            (Err(_), Wait::Wait) => self.with_waits(events, |waits| waits.enqueue(held, request)),
+            (Err(_), Wait::NoWait | Wait::SkipLocked) => Acquired::Busy,
         }
     }
 
-    /// Returns the ticket of the pending request if `request` repeats it, and otherwise cancels it.
     #[inline(never)]
-    fn repeat_or_cancel(
-        &mut self,
-        held: &mut HeldLocks,
-        request: &Request<'_, impl RequestMode>,
-        events: &mut Vec<Event>,
-    ) -> Option<Ticket> {
-        self.settle(held);
-        if !(held.pending.is_some() && self.waits_for(held.txn, request)) {
-            self.cancel_pending(held, events);
+    fn with_waits<T>(&self, events: &mut Vec<Event>, work: impl FnOnce(&mut Waits<'_>) -> T) -> T {
+        let (table, mut list) = (&*self.table, self.table.waits());
+        let mut waits = Waits { table, list: &mut list, own: (&self.inbox, events), woken: Default::default() };
+        let (result, woken) = (work(&mut waits), waits.woken);
+        let next_deadline: u64 = list.deadlines.first().map_or(u64::MAX, |(deadline, _)| *deadline);
+        if table.next_deadline.load(Ordering::Relaxed) != next_deadline {
+            table.next_deadline.store(next_deadline, Ordering::Relaxed);
         }
-        held.pending
+        drop(list);
+        woken.into_iter().for_each(Waker::wake);
+        result
     }
 
     /// Records a lock that was granted while the transaction waited. Returns whether there was one.
     #[inline]
     pub(crate) fn settle(&mut self, held: &mut HeldLocks) -> bool {
-        let Some(ticket) = held.pending else { return false };
-        let Some(arrived) = self.granted.remove(&ticket) else { return false };
-        held.log.push(arrived);
-        held.pending = None;
-        held.arrived = Some(arrived.slot);
-        true
+        held.pending.is_some() && self.table.waits().settle(held)
     }
 
     /// Cancels the pending request, after recording a lock that was granted in the meantime.
     #[inline]
     pub(crate) fn stop_waiting(&mut self, held: &mut HeldLocks, events: &mut Vec<Event>) {
         if held.pending.is_some() {
-            self.settle(held);
-            self.cancel_pending(held, events);
-        }
-    }
-
-    /// Returns the mode in which the transaction holds a lock on a key.
-    pub(crate) fn mode_of(&self, txn: TxnId, space: SpaceId, key: &[u8]) -> Option<LockMode> {
-        self.table_mode_of(txn, space, key).map(TableLockMode::row_mode)
-    }
-
-    /// Returns the mode that the transaction waits for.
-    pub(crate) fn awaited_mode(&self, txn: TxnId) -> Option<TableLockMode> {
-        self.waiting.get(&txn).map(|waiting| waiting.mode)
-    }
-
-    /// Like [`Self::mode_of`], for a table lock.
-    pub(crate) fn table_mode_of(&self, txn: TxnId, space: SpaceId, key: &[u8]) -> Option<TableLockMode> {
-        let slot = self.index.find(key_hash(space, key), |slot| self.is_at(*slot, space, key))?;
-        self.entries.get(slot as usize).as_ref()?.holders.mode_of(txn)
-    }
-
-    /// Returns whether `txn`, or a new transaction if it is `None`, would have to wait for this lock.
-    pub(crate) fn would_wait<M: RequestMode>(&self, txn: Option<TxnId>, space: SpaceId, key: &[u8], mode: M) -> bool {
-        let slot = self.index.find(key_hash(space, key), |slot| self.is_at(*slot, space, key));
-        let Some(entry) = slot.and_then(|slot| self.entries.get(slot as usize).as_ref()) else { return false };
-        let own = txn.and_then(|txn| entry.holders.mode_of(txn));
-        let mode = mode_after(own, mode);
-        own != Some(mode) && !entry.free_for(mode, own, M::IS_TABLE)
-    }
-
-    /// Returns all holders and waiters that a new row lock request would wait for. An upgrade passes the waiters.
-    #[cfg(feature = "policies")]
-    pub(crate) fn conflicting(&self, txn: TxnId, space: SpaceId, key: &[u8], mode: LockMode) -> Vec<TxnId> {
-        let slot = self.index.find(key_hash(space, key), |slot| self.is_at(*slot, space, key));
-        let Some(entry) = slot.and_then(|slot| self.entries.get(slot as usize).as_ref()) else { return Vec::new() };
-        let is_upgrade = entry.holders.mode_of(txn).is_some();
-        let ahead = entry.waiters().filter(|waiter| waiter.upgrade || !is_upgrade);
-        let all = entry.holders.iter().chain(ahead.map(|waiter| (waiter.txn, waiter.mode)));
-        all.filter(|(other, held)| *other != txn && held.conflicts(mode.into())).map(|(other, _)| other).collect()
-    }
-
-    /// Returns the flag with which the holder of a lock records that it has deleted the key.
-    pub(crate) fn deletion_flag(&self, space: SpaceId, key: &[u8]) -> Option<&std::cell::Cell<bool>> {
-        let slot = self.index.find(key_hash(space, key), |slot| self.is_at(*slot, space, key))?;
-        self.entries.get(slot as usize).as_ref().map(|entry| &entry.is_deleted)
-    }
-
-    /// Records that the holder of a lock has deleted its key.
-    #[inline]
-    pub(crate) fn mark_deleted(&self, held: &HeldLocks, space: SpaceId, key: &[u8]) {
-        // A row is usually deleted right after it is locked.
-        let last = held.log.last().and_then(|last| self.entries.get(last.slot as usize).as_ref());
-        let last = last.filter(|entry| entry.space == space && *entry.key == *key).map(|entry| &entry.is_deleted);
-        if let Some(is_deleted) = last.or_else(|| self.deletion_flag(space, key)) {
-            is_deleted.set(true);
+            self.with_waits(events, |waits| waits.stop_waiting(held));
         }
     }
 
     /// Cancels a wait. Returns `false` if it was already granted, timed out or cancelled.
     pub(crate) fn cancel(&mut self, ticket: Ticket, events: &mut Vec<Event>) -> bool {
-        let Some(txn) = self.tickets.remove(&ticket) else { return false };
-        let waiting = self.waiting.remove(&txn).expect("a ticket has a waiter");
-        if let Some(deadline) = waiting.deadline {
-            self.deadlines.remove(&(deadline, ticket));
-        }
-        self.entry(waiting.slot).dequeue(ticket);
-        self.grant(waiting.slot, events);
-        true
-    }
-
-    /// Returns the space, key and current mode of each lock taken since `mark`.
-    pub(crate) fn taken_since<'a>(
-        &'a self,
-        held: &'a HeldLocks,
-        mark: usize,
-    ) -> impl Iterator<Item = (SpaceId, &'a [u8], TableLockMode)> {
-        held.log.iter_from(mark).filter_map(|taken| {
-            let entry = self.entries.get(taken.slot as usize).as_ref()?;
-            Some((entry.space, entry.key.as_slice(), entry.holders.mode_of(held.txn)?))
-        })
+        self.with_waits(events, |waits| waits.cancel(ticket, None))
     }
 
     /// Releases the locks taken since `mark`, or all locks if it is 0, and cancels the pending request.
@@ -269,267 +246,162 @@ impl LockManager {
         self.stop_waiting(held, events);
         held.arrived = None;
         for _ in mark..held.log.len() {
-            let Held { slot, before } = held.log.pop().expect("longer than the mark");
-            let entry = self.entry(slot);
+            let Held { place, before } = held.log.pop().expect("longer than the mark");
+            let mut partition = self.table.partition(place.partition);
+            let entry: &mut Entry = partition.entry(place.slot);
             entry.holders.set(held.txn, before);
-            entry.is_deleted.set(false);
+            entry.is_deleted = false;
             if entry.has_waiters() {
-                self.grant(slot, events);
-            } else if !entry.is_kept && entry.holders.is_empty() {
-                self.retire(slot);
+                // A new request does not pass the queue meanwhile.
+                drop(partition);
+                self.with_waits(events, |waits| waits.grant(place));
+            } else {
+                partition.retire_if_idle(place.slot);
+                if let Some(remains) = partition.shrink() {
+                    self.remains.push(remains);
+                }
             }
-        }
-        if self.entries.len() > IDLE_SLOTS_MAX {
-            self.shrink();
         }
     }
 
-    /// Ends the waits whose deadline has passed.
+    /// Ends the waits whose deadline has passed, on any core.
     pub(crate) fn expire(&mut self, now: u64, events: &mut Vec<Event>) {
-        while let Some((deadline, ticket)) = self.deadlines.first().copied() {
-            if deadline > now {
-                return;
-            }
-            self.cancel(ticket, events);
-            events.push(Event::Timeout(ticket));
+        if self.next_deadline().is_some_and(|deadline| deadline <= now) {
+            self.with_waits(events, |waits| {
+                while let Some((_, ticket)) = waits.list.deadlines.first().copied().filter(|(at, _)| *at <= now) {
+                    waits.cancel(ticket, Some(Event::Timeout(ticket)));
+                }
+            });
         }
     }
 
     /// Returns the earliest lock wait deadline, in monotonic nanoseconds.
+    #[inline]
     pub(crate) fn next_deadline(&self) -> Option<u64> {
-        self.deadlines.first().map(|(deadline, _)| *deadline)
+        Some(self.table.next_deadline.load(Ordering::Relaxed)).filter(|deadline| *deadline != u64::MAX)
     }
 
     /// Frees part of the memory left by a transaction with many locks.
     pub(crate) fn shed(&mut self) {
-        let (entries, free) = &mut self.remains;
-        if !(entries.is_empty() || entries.shed() | free.shed()) {
-            self.remains = Default::default();
-        }
+        self.remains.pop_if(|(entries, free)| !(entries.shed() | free.shed()));
     }
 
     /// Returns whether [`Self::shed`] has memory to free.
+    #[inline]
     pub(crate) fn has_remains(&self) -> bool {
-        !self.remains.0.is_empty()
+        !self.remains.is_empty()
     }
 
-    #[cfg(test)]
-    pub(super) fn capacity(&self) -> usize {
-        self.entries.len() + self.free.len() + self.index.capacity()
+    /// Returns the mode in which the transaction holds a lock on a key.
+    pub(crate) fn mode_of(&self, txn: TxnId, space: SpaceId, key: &[u8]) -> Option<LockMode> {
+        self.table_mode_of(txn, space, key).map(TableLockMode::row_mode)
+    }
+
+    /// Like [`Self::mode_of`], for a table lock.
+    pub(crate) fn table_mode_of(&self, txn: TxnId, space: SpaceId, key: &[u8]) -> Option<TableLockMode> {
+        self.table.with_key(space, key, |entry| entry.holders.mode_of(txn))?
+    }
+
+    /// Returns whether `txn`, or a new transaction if it is `None`, would have to wait for this lock.
+    pub(crate) fn would_wait<M: RequestMode>(&self, txn: Option<TxnId>, space: SpaceId, key: &[u8], mode: M) -> bool {
+        let blocks = |entry: &mut Entry| {
+            let own = txn.and_then(|txn| entry.holders.mode_of(txn));
+            let mode = mode_after(own, mode);
+            own != Some(mode) && !entry.free_for(mode, own, M::IS_TABLE)
+        };
+        self.table.with_key(space, key, blocks).unwrap_or(false)
+    }
+
+    /// Returns all holders and waiters that a new row lock request would wait for. An upgrade passes the waiters.
+    #[cfg(feature = "policies")]
+    pub(crate) fn conflicting(&self, txn: TxnId, space: SpaceId, key: &[u8], mode: LockMode) -> Vec<TxnId> {
+        let conflicting = |entry: &mut Entry| {
+            let is_upgrade = entry.holders.mode_of(txn).is_some();
+            let ahead = entry.waiters().filter(|waiter| waiter.upgrade || !is_upgrade);
+            let all = entry.holders.iter().chain(ahead.map(|waiter| (waiter.txn, waiter.mode)));
+            all.filter(|(other, held)| *other != txn && held.conflicts(mode.into())).map(|(other, _)| other).collect()
+        };
+        self.table.with_key(space, key, conflicting).unwrap_or_default()
+    }
+
+    /// Returns whether the holder of a lock has deleted its key.
+    pub(crate) fn is_deleted(&self, space: SpaceId, key: &[u8]) -> bool {
+        self.table.with_key(space, key, |entry| entry.is_deleted).unwrap_or(false)
+    }
+
+    /// Records that the holder of a lock has deleted its key.
+    #[inline]
+    pub(crate) fn mark_deleted(&self, held: &HeldLocks, space: SpaceId, key: &[u8]) {
+        let mark = |entry: &mut Entry| entry.is_for(space, key).then(|| entry.is_deleted = true);
+        // A row is usually deleted right after it is locked.
+        if held.log.last().and_then(|last| self.table.with_entry(last.place, mark)).is_none() {
+            self.table.with_key(space, key, mark);
+        }
+    }
+
+    /// Calls `visit` with the space, key and current mode of each lock taken since `mark`.
+    pub(crate) fn for_each_since(
+        &self,
+        held: &HeldLocks,
+        mark: usize,
+        mut visit: impl FnMut(SpaceId, &[u8], TableLockMode),
+    ) {
+        for taken in held.log.iter_from(mark) {
+            self.table.with_entry(taken.place, |entry| {
+                entry.holders.mode_of(held.txn).into_iter().for_each(|mode| visit(entry.space, &entry.key, mode));
+            });
+        }
+    }
+
+    /// Returns the space and the mode of the lock that a transaction waits for.
+    pub(crate) fn awaited(&self, txn: TxnId) -> Option<(SpaceId, TableLockMode)> {
+        let waits = self.table.waits();
+        waits.waiting.get(&txn).map(|own| (self.table.with_entry(own.place, |entry| entry.space), own.mode))
+    }
+
+    /// Returns the transactions that `txn` waits for.
+    pub(crate) fn blockers(&self, txn: TxnId) -> Vec<TxnId> {
+        self.table.waits().blockers(&self.table, txn)
     }
 
     /// Returns the numbers of held locks and of waiting transactions.
     pub(crate) fn counts(&self) -> (usize, usize) {
-        (self.index.len() - self.idle_entries(), self.waiting.len())
+        let locks: usize = self.table.partitions.iter().map(|partition| lock(&partition.0).len()).sum();
+        (locks, self.table.waits().waiting.len())
     }
 
-    fn idle_entries(&self) -> usize {
-        let entries = self.idle.slots().iter().filter_map(|slot| self.entries.get(*slot as usize).as_ref());
-        entries.filter(|entry| entry.is_idle()).count()
-    }
-
-    #[inline(never)]
-    fn enqueue<M: RequestMode>(
-        &mut self,
-        held: &mut HeldLocks,
-        slot: u32,
-        own: Option<TableLockMode>,
-        request: Request<'_, M>,
-        events: &mut Vec<Event>,
-    ) -> Acquired {
-        self.last_ticket += 1;
-        let ticket = Ticket(self.last_ticket);
-        let (mode, deadline) = (mode_after(own, request.mode), request.deadline);
-        self.entry(slot).enqueue(Waiter { txn: held.txn, ticket, mode, upgrade: own.is_some(), is_table: M::IS_TABLE });
-        let has_short_timeout = held.has_short_timeout;
-        self.waiting.insert(held.txn, Waiting { slot, ticket, mode, deadline, has_short_timeout });
-        self.tickets.insert(ticket, held.txn);
-        self.deadlines.extend(deadline.map(|deadline| (deadline, ticket)));
-        let searches = self.is_waited_for(held) && !fault!(NoDeadlockSearch);
-        while searches && let Some(cycle) = self.cycle_through(held.txn) {
-            if M::IS_TABLE && !self.entry(slot).holders.block(mode, own) {
-                self.entry(slot).holders.set(held.txn, Some(mode));
-                held.log.push(Held { slot, before: own });
-                self.cancel(ticket, events);
-                return Acquired::Now;
-            }
-            if !cycle.iter().any(|txn| self.grant_out_of_turn(*txn, events)) {
-                let edges = self.describe(&cycle);
-                self.cancel(ticket, events);
-                return Acquired::Deadlock(edges);
-            }
-        }
-        held.pending = Some(ticket);
-        Acquired::Queued(ticket)
-    }
-
-    fn cycle_through(&self, start: TxnId) -> Option<Vec<TxnId>> {
-        // A waiter whose lock timeout is shorter than `deadlock_timeout` is not part of a deadlock, as in PostgreSQL,
-        // unless it completes the cycle itself.
-        let gives_up = |txn| txn != start && self.waiting.get(&txn).is_some_and(|waiting| waiting.has_short_timeout);
-        graph::cycle(start, |txn| if gives_up(txn) { Vec::new() } else { self.blockers(txn) })
-    }
-
-    /// Grants a waiter's table lock if only other waiters block it. Returns whether it did.
-    fn grant_out_of_turn(&mut self, txn: TxnId, events: &mut Vec<Event>) -> bool {
-        let slot = self.waiting[&txn].slot;
-        if self.entry(slot).promote(txn) {
-            self.grant(slot, events);
-        }
-        !self.waiting.contains_key(&txn)
-    }
-
-    /// Returns whether any transaction could be waiting for this one. Usually none is, and then there can be no cycle.
-    fn is_waited_for(&self, held: &HeldLocks) -> bool {
-        let entry = |taken: &Held| self.entries.get(taken.slot as usize).as_ref();
-        held.log.len() > LOOKED_AT || held.log.iter_from(0).any(|taken| entry(taken).is_some_and(Entry::has_waiters))
+    #[cfg(test)]
+    pub(super) fn capacity(&self) -> usize {
+        self.table.partitions.iter().map(|partition| lock(&partition.0).capacity()).sum()
     }
 
     /// Lists all held and awaited locks. See [`SeenLocks`].
     pub(crate) fn seen(&self, each: impl Fn(SpaceId) -> bool) -> SeenLocks {
         let mut seen = SeenLocks::default();
-        for entry in self.entries.iter_from(0).flatten() {
-            let lock = |txn, mode: TableLockMode, granted| SeenLock {
-                txn,
-                space: entry.space,
-                key: entry.key.to_vec(),
-                mode: mode.row_mode(),
-                granted,
-            };
-            let held = entry.holders.iter();
-            match each(entry.space) {
-                true => seen.each.extend(held.map(|(txn, mode)| lock(txn, mode, true))),
-                false => seen.owners.extend(held.map(|(txn, _)| (txn, entry.space))),
+        for partition in &self.table.partitions {
+            for entry in lock(&partition.0).entries() {
+                let lock = |txn, mode: TableLockMode, granted| SeenLock {
+                    txn,
+                    space: entry.space,
+                    key: entry.key.to_vec(),
+                    mode: mode.row_mode(),
+                    granted,
+                };
+                let held = entry.holders.iter();
+                match each(entry.space) {
+                    true => seen.each.extend(held.map(|(txn, mode)| lock(txn, mode, true))),
+                    false => seen.owners.extend(held.map(|(txn, _)| (txn, entry.space))),
+                }
+                seen.each.extend(entry.waiters().map(|waiter| lock(waiter.txn, waiter.mode, false)));
             }
-            seen.each.extend(entry.waiters().map(|waiter| lock(waiter.txn, waiter.mode, false)));
         }
         seen
-    }
-
-    /// Returns the space of the lock that a transaction waits for.
-    pub(crate) fn waits_in(&self, txn: TxnId) -> Option<SpaceId> {
-        let waiting = self.waiting.get(&txn)?;
-        self.entries.get(waiting.slot as usize).as_ref().map(|entry| entry.space)
-    }
-
-    /// Returns the transactions that `txn` waits for.
-    pub(crate) fn blockers(&self, txn: TxnId) -> Vec<TxnId> {
-        let Some(waiting) = self.waiting.get(&txn) else { return Vec::new() };
-        let entry = self.entries.get(waiting.slot as usize).as_ref();
-        entry.expect("waiters keep their entry").blockers(waiting.ticket)
-    }
-
-    fn describe(&self, cycle: &[TxnId]) -> Vec<WaitEdge> {
-        let edge = |(at, txn): (usize, &TxnId)| {
-            let waiting = self.waiting[txn];
-            let entry = self.entries.get(waiting.slot as usize).as_ref().expect("waiters keep their entry");
-            let (space, key) = (entry.space, entry.key.to_vec());
-            WaitEdge { waiter: *txn, mode: waiting.mode.row_mode(), space, key, holder: cycle[(at + 1) % cycle.len()] }
-        };
-        cycle.iter().enumerate().map(edge).collect()
-    }
-
-    fn waits_for(&self, txn: TxnId, request: &Request<'_, impl RequestMode>) -> bool {
-        let waiting = self.waiting.get(&txn);
-        waiting.is_some_and(|waiting| {
-            waiting.mode.covers(request.mode.into()) && self.is_at(waiting.slot, request.space, request.key)
-        })
-    }
-
-    fn cancel_pending(&mut self, held: &mut HeldLocks, events: &mut Vec<Event>) {
-        if let Some(ticket) = held.pending.take() {
-            self.cancel(ticket, events);
-        }
-    }
-
-    /// Grants all grantable requests on one key.
-    fn grant(&mut self, slot: u32, events: &mut Vec<Event>) {
-        if fault!(LostWakeUp) {
-            return;
-        }
-        while let Some(Waiter { txn, ticket, mode, .. }) = self.entry(slot).next_grant() {
-            let holders = &mut self.entry(slot).holders;
-            let before = holders.mode_of(txn);
-            holders.set(txn, Some(mode));
-            let waiting = self.waiting.remove(&txn).expect("queued transactions are waiting");
-            self.tickets.remove(&ticket);
-            if let Some(deadline) = waiting.deadline {
-                self.deadlines.remove(&(deadline, ticket));
-            }
-            self.granted.insert(ticket, Held { slot, before });
-            events.push(Event::Granted(ticket));
-        }
-        let entry = self.entry(slot);
-        if entry.is_idle() && !entry.is_kept {
-            self.retire(slot);
-        }
-    }
-
-    /// Removes the unused entry of a row, or moves that of a table to the idle cache.
-    #[inline]
-    fn retire(&mut self, slot: u32) {
-        let entry = self.entry(slot);
-        if !entry.is_table {
-            return self.forget(slot);
-        }
-        entry.is_kept = true;
-        if let Some(leaving) = self.idle.add(slot) {
-            let entry = self.entry(leaving);
-            entry.is_kept = false;
-            if entry.is_idle() {
-                self.forget(leaving);
-            }
-        }
-    }
-
-    #[inline]
-    fn add(&mut self, entry: Entry) -> u32 {
-        let (hash, entry) = (entry.hash, Some(entry));
-        let slot = match self.free.pop() {
-            Some(slot) => {
-                *self.entries.get_mut(slot as usize) = entry;
-                slot
-            }
-            None => {
-                self.entries.push(entry);
-                (self.entries.len() - 1) as u32
-            }
-        };
-        let entries = &self.entries;
-        self.index.insert(hash, slot, |slot| entries.get(*slot as usize).as_ref().map_or(0, |entry| entry.hash));
-        slot
-    }
-
-    fn forget(&mut self, slot: u32) {
-        let hash = self.entry(slot).hash;
-        self.index.remove(hash, slot);
-        *self.entries.get_mut(slot as usize) = None;
-        self.free.push(slot);
-    }
-
-    /// Discards a large table once it has only idle entries.
-    #[cold]
-    fn shrink(&mut self) {
-        if self.index.len() <= self.idle.slots().len() && self.index.len() == self.idle_entries() {
-            (self.index, self.idle) = Default::default();
-            self.remains = (std::mem::take(&mut self.entries), std::mem::take(&mut self.free));
-        }
-    }
-
-    #[inline]
-    fn is_at(&self, slot: u32, space: SpaceId, key: &[u8]) -> bool {
-        self.entries.get(slot as usize).as_ref().is_some_and(|entry| entry.space == space && *entry.key == *key)
-    }
-
-    #[inline]
-    fn entry(&mut self, slot: u32) -> &mut Entry {
-        self.entries.get_mut(slot as usize).as_mut().expect("slots in use have an entry")
     }
 }
 
 /// Returns the mode that a transaction which holds `own` has once its request is granted.
 #[inline]
-fn mode_after(own: Option<TableLockMode>, requested: impl RequestMode) -> TableLockMode {
+pub(super) fn mode_after(own: Option<TableLockMode>, requested: impl RequestMode) -> TableLockMode {
     let requested: TableLockMode = requested.into();
     own.map_or(requested, |own| own.union(requested))
 }

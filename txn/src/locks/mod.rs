@@ -12,19 +12,25 @@
 //! A deadlock can only arise when a transaction starts to wait, so detection runs then: the requester searches the
 //! waits-for graph and fails if it finds a cycle through itself. If a table lock request in the cycle waits only for its
 //! turn in a queue, it is granted instead.
+//!
+//! All cores of a shard share the table. A request or a release that meets no waiter locks only the key's `partition`.
+//! Everything else takes its turn in `waits`, and tells a waiter's core through its `inbox`.
 
 mod graph;
 mod holders;
 mod idle;
+mod inbox;
 mod index;
 mod manager;
 mod mode;
+mod partition;
 mod queue;
 mod table_mode;
 #[cfg(test)]
 mod tests;
+mod waits;
 
-pub(crate) use manager::{Acquired, HeldLocks, LockManager, Request};
+pub(crate) use manager::{Acquired, HeldLocks, LockManager, LockTable, Request};
 pub use mode::{Lock, LockMode, Ticket, TxnId, Wait};
 pub(crate) use table_mode::RequestMode;
 pub use table_mode::TableLockMode;

@@ -1,6 +1,5 @@
 //! One lock: its holders and its queue of waiters.
 
-use std::cell::Cell;
 use std::collections::VecDeque;
 
 use cairn_base::{SpaceId, fault};
@@ -21,7 +20,7 @@ pub(super) struct Entry {
     /// Whether it is in the [idle cache](super::idle::Idle). It may be in use again.
     pub(super) is_kept: bool,
     /// Whether the holder has deleted the key.
-    pub(super) is_deleted: Cell<bool>,
+    pub(super) is_deleted: bool,
     queue: VecDeque<Waiter>,
 }
 
@@ -48,11 +47,17 @@ impl Entry {
             holders: Holders::one(holder),
             is_table,
             is_kept: false,
-            is_deleted: Cell::new(false),
+            is_deleted: false,
             queue: VecDeque::new(),
         }
     }
 
+    #[inline]
+    pub(super) fn is_for(&self, space: SpaceId, key: &[u8]) -> bool {
+        self.space == space && *self.key == *key
+    }
+
+    #[inline]
     pub(super) fn is_idle(&self) -> bool {
         self.holders.is_empty() && self.queue.is_empty()
     }

@@ -304,7 +304,7 @@ fn a_request_is_held_back_by_the_strongest_before_it() {
 #[test]
 fn the_table_gives_back_the_memory_of_a_large_transaction() {
     let mut locks = Table::new(1);
-    for key in 0..100_000u32 {
+    for key in 0..200_000u32 {
         locks.take(0, &key.to_be_bytes(), LockMode::Update);
     }
     locks.end(0);

@@ -62,8 +62,8 @@ impl Shard {
         self.store.window.retain_for(&self.tracked, &self.shared_clock);
         if progress.away <= index {
             progress.away = LogIndex::ZERO;
-            self.publish_watermark();
         }
+        self.publish_watermark();
         self.report_applied();
     }
 

@@ -27,10 +27,10 @@ impl Shard {
         self.last_txn += 1;
         let mut state = match self.idle.take() {
             Some(state) => state,
-            None => Box::new(State::new(self.config.reads_bytes_max, &self.orphans)),
+            None => Box::new(State::new(self.config.reads_bytes_max)),
         };
         state.reset(TxnId(self.last_txn), isolation, access, after);
-        Ok(Txn::new(state))
+        Ok(Txn::new(state, &self.orphans))
     }
 
     /// Changes isolation and access of a transaction that has not run a statement yet (`SET TRANSACTION`).

@@ -3,7 +3,8 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
+use std::sync::{Arc, Weak};
 
 use cairn_base::{LogIndex, SpaceId};
 use cairn_engine_api::{Op, SpaceOptions};
@@ -13,6 +14,8 @@ use super::write_checks::WriteChecks;
 use crate::change_log::{CHANGE_LOG, Summary};
 use crate::error::TxnError;
 use crate::record::{Ops, stamped_keys_offset};
+use crate::sync::atomic::{AtomicU64, Ordering};
+use crate::sync::{Mutex, lock};
 use crate::txn::Txn;
 
 /// The tables of a database whose changes are captured.
@@ -27,16 +30,25 @@ pub enum CaptureScope {
 /// The capture state of a shard. It can be read while the shard is borrowed.
 #[derive(Debug, Default)]
 pub struct ChangeCapture {
-    scopes: RefCell<Vec<(u32, CaptureScope)>>,
+    shared: Arc<SharedCapture>,
+    /// This core's copy of the scopes, and their version.
+    scopes: RefCell<(Vec<(u32, CaptureScope)>, u64)>,
     /// Whether transactions can have entries on several shards.
     pub is_distributed: Cell<bool>,
-    /// Each transaction that has written since the last barrier holds a clone.
-    writers: RefCell<Rc<()>>,
     earlier_writers: RefCell<Vec<Weak<()>>>,
     /// The positions that this shard's commits have used since it started.
     total: Cell<u64>,
     /// The commits that may not be acknowledged yet, each with the total before it.
     recent: RefCell<VecDeque<(LogIndex, u64)>>,
+}
+
+/// The part of [`ChangeCapture`] that all cores of a shard use.
+#[derive(Debug, Default)]
+pub(super) struct SharedCapture {
+    scopes: Mutex<Vec<(u32, CaptureScope)>>,
+    version: AtomicU64,
+    /// Each transaction that has written since the last barrier holds a clone.
+    writers: Mutex<Arc<()>>,
 }
 
 /// The transactions that had written when the barrier was created.
@@ -57,16 +69,33 @@ impl ChangeCapture {
         &shard.change_capture
     }
 
+    pub(super) fn shared(&self) -> Arc<SharedCapture> {
+        Arc::clone(&self.shared)
+    }
+
+    /// Creates the state of a worker.
+    pub(super) fn sharing(shared: Arc<SharedCapture>) -> Self {
+        Self { shared, ..Self::default() }
+    }
+
     /// Replaces the captured databases. [`CHANGE_LOG`] must exist unless the list is empty.
     pub fn set_scopes(&self, scopes: Vec<(u32, CaptureScope)>) {
-        *self.scopes.borrow_mut() = scopes;
+        *lock(&self.shared.scopes) = scopes;
+        self.shared.version.fetch_add(1, Ordering::Release);
     }
 
     /// Registers a transaction as a writer for [`Self::barrier`], and returns what it must capture in a database.
     #[inline]
     pub fn scope_for_write(&self, txn: &mut Txn, database: u32) -> Option<CaptureScope> {
-        txn.state_mut().writer.get_or_insert_with(|| self.writers.borrow().clone());
-        self.scopes.borrow().iter().find(|(own, _)| *own == database).map(|(_, scope)| *scope)
+        let early = cairn_base::fault!(ScopesBeforeBarrier).then(|| self.shared.version.load(Ordering::Acquire));
+        // This comes first. A writer for which a barrier does not wait then sees the scopes that preceded the barrier.
+        txn.state_mut().writer.get_or_insert_with(|| Arc::clone(&lock(&self.shared.writers)));
+        let version = early.unwrap_or_else(|| self.shared.version.load(Ordering::Acquire));
+        let (scopes, copied) = &mut *self.scopes.borrow_mut();
+        if std::mem::replace(copied, version) != version {
+            scopes.clone_from(&lock(&self.shared.scopes));
+        }
+        scopes.iter().find(|(own, _)| *own == database).map(|(_, scope)| *scope)
     }
 
     /// Returns whether a barrier would wait for this transaction.
@@ -77,7 +106,7 @@ impl ChangeCapture {
     /// Returns a barrier behind the transactions that have written so far, possibly without capture.
     pub fn barrier(&self) -> WriterBarrier {
         let mut earlier = self.earlier_writers.borrow_mut();
-        earlier.push(Rc::downgrade(&self.writers.take()));
+        earlier.push(Arc::downgrade(&std::mem::take(&mut *lock(&self.shared.writers))));
         earlier.retain(|writers| writers.strong_count() > 0);
         WriterBarrier(earlier.clone())
     }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use cairn_base::{LogIndex, SpaceId, Timestamp, fault};
 
+use super::cores::Owner;
 use super::large::Encoded;
 use super::{Shard, bulk_load, explain};
 use crate::error::TxnError;
@@ -173,6 +174,7 @@ impl Shard {
         self.append(&run);
         let horizon: Timestamp = self.store.window.horizon(&self.tracked, &self.shared_clock);
         self.store.window.add(run, horizon);
+        Owner::publish(self);
     }
 
     /// Registers a submitted record as the newest commit. The caller adds it to the window before anything else runs.

@@ -78,8 +78,6 @@ pub fn move_transactions(shard: &mut Shard, other: &mut Shard) {
     swap(&mut shard.pins, &mut other.pins);
     swap(&mut shard.locks, &mut other.locks);
     swap(&mut shard.leaving, &mut other.leaving);
-    // Pooled states refer to the list of orphans.
-    swap(&mut shard.idle, &mut other.idle);
     swap(&mut shard.orphans, &mut other.orphans);
     shard.store.window.retain_for(&shard.tracked, &shard.shared_clock);
 }

@@ -24,7 +24,7 @@ use crate::error::TxnError;
 use crate::locks::TxnId;
 use crate::record::{Reference, stamp};
 use crate::run::Contents;
-use crate::txn::Txn;
+use crate::txn::{State, Txn};
 use crate::writeset::WriteSet;
 
 /// Minimum number of keys for which a prepared transaction is encoded on another thread.
@@ -159,15 +159,17 @@ impl Encoded {
     }
 }
 
+pub(super) fn has_large_writes(shard: &Shard, state: &State) -> bool {
+    let writes: &WriteSet = &state.writes;
+    writes.len() >= shard.config.run_ops_min || writes.bytes() + writes.changes.memory_bytes() >= BYTES_MIN
+}
+
 impl Shard {
     /// Takes a transaction's writes if they are large enough to encode on another thread. After that, only
     /// [`Self::commit_encoded`] and [`Self::abort`] are allowed.
     pub fn take_writes(&self, txn: &mut Txn) -> Option<Draft> {
-        let writes = &mut txn.state_mut().writes;
-        let bytes_max = self.config.batch_bytes_max;
-        let large =
-            writes.len() >= self.config.run_ops_min || writes.bytes() + writes.changes.memory_bytes() >= BYTES_MIN;
-        large.then(|| Draft::new(bulk_load::take(writes), bytes_max))
+        let (state, bytes_max) = (txn.state_mut(), self.config.batch_bytes_max);
+        has_large_writes(self, state).then(|| Draft::new(bulk_load::take(&mut state.writes), bytes_max))
     }
 
     /// Commits a transaction whose writes were taken by [`Self::take_writes`] and encoded.

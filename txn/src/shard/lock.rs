@@ -2,11 +2,11 @@
 
 use cairn_base::{SpaceId, fault};
 
-use super::{Readers, Shard, explain};
+use super::cores::Worker;
+use super::{Shard, explain};
 use crate::error::{Conflict, TxnError};
 use crate::locks::{Acquired, Lock, LockMode, Request, RequestMode, TableLockMode, Ticket, TxnId, Wait};
 use crate::mode::Isolation;
-use crate::reader_transaction::TableLockKey;
 use crate::txn::{State, Txn};
 use crate::window::Change;
 
@@ -72,7 +72,9 @@ impl Shard {
 
     /// Returns the space and mode of each lock that the transaction holds.
     pub fn locks_held<'a>(&'a self, txn: &'a Txn) -> impl Iterator<Item = (SpaceId, LockMode)> {
-        self.locks.taken_since(&txn.state().locks, 0).map(|(space, _, mode)| (space, mode.row_mode()))
+        let mut held: Vec<(SpaceId, LockMode)> = Vec::new();
+        self.locks.for_each_since(&txn.state().locks, 0, |space, _, mode| held.push((space, mode.row_mode())));
+        held.into_iter()
     }
 
     /// Returns whether `txn`, or a new transaction if it is `None`, would have to wait for this lock.
@@ -139,16 +141,17 @@ fn request_lock(
     if state.writes.created(space) {
         return Ok(Lock::Granted);
     }
-    if TableLockMode::AccessShare.conflicts(mode.into())
-        && let Some(table) = shard.readers.table_of(space, key)
-    {
-        Readers::close_table(shard, space, table);
-    }
     let timeout = state.lock_timeout_nanos.filter(|_| wait == Wait::Wait);
     let deadline = timeout.map(|timeout| shard.clock.monotonic_nanos().saturating_add(timeout));
     let request = Request { space, key, mode, wait, deadline };
     match shard.locks.acquire(&mut state.locks, request, &mut shard.events) {
-        Acquired::Now | Acquired::Before => Ok(Lock::Granted),
+        Acquired::Now | Acquired::Before => {
+            // The previous holder may have committed since this core last looked.
+            if !fault!(WorkerLocksStaleRow) {
+                Worker::follow(shard);
+            }
+            Ok(Lock::Granted)
+        }
         Acquired::Busy if wait == Wait::SkipLocked => Ok(Lock::Skipped),
         Acquired::Busy => Err(TxnError::LockNotAvailable),
         Acquired::Queued(ticket) => {
@@ -162,6 +165,9 @@ fn request_lock(
         }
     }
 }
+
+/// The key whose lock is a table's lock.
+pub type TableLockKey = [u8; 6];
 
 /// The lock of one table, identified by the catalog row that defines the table.
 #[derive(Clone, Copy, Debug)]
@@ -211,11 +217,13 @@ impl TableLockTag {
 
     /// Returns the mode that a transaction waits for.
     pub fn awaited_mode(shard: &Shard, txn: TxnId) -> Option<TableLockMode> {
-        shard.locks.awaited_mode(txn)
+        shard.locks.awaited(txn).map(|(_, mode)| mode)
     }
 
     /// Returns whether all locks of the transaction are [weak](TableLockMode::is_weak) table locks in `space`.
     pub fn holds_only_weak_locks(shard: &Shard, txn: &Txn, space: SpaceId) -> bool {
-        shard.locks.taken_since(&txn.state().locks, 0).all(|(own, _, mode)| own == space && mode.is_weak())
+        let mut are_weak = true;
+        shard.locks.for_each_since(&txn.state().locks, 0, |own, _, mode| are_weak &= own == space && mode.is_weak());
+        are_weak
     }
 }

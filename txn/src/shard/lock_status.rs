@@ -38,7 +38,7 @@ impl Shard {
 
     /// Returns the space of the lock that a transaction waits for.
     pub fn waits_in(&self, txn: TxnId) -> Option<SpaceId> {
-        self.locks.waits_in(txn)
+        self.locks.awaited(txn).map(|(space, _)| space)
     }
 
     /// Returns the transactions that `txn` waits for: the conflicting holders and the nearest conflicting waiter.

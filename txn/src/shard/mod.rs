@@ -12,6 +12,7 @@ use cairn_base::{CommitOutcome, LogIndex, SpaceId, Timestamp, fault};
 use cairn_engine_api::Persisted;
 use rustc_hash::FxHashSet;
 
+use self::cores::{Owner, Role};
 use self::store::CommittedStore;
 use crate::change_feed::ChangePublisher;
 use crate::engines::Engines;
@@ -21,7 +22,7 @@ use crate::locks::LockManager;
 use crate::ports::{Applier, CommitLog};
 use crate::read_watermark::ReadWatermark;
 use crate::shared_clock::SharedClock;
-use crate::snapshots::{ActiveSet, Snapshot};
+use crate::snapshots::{Snapshot, SnapshotSet};
 use crate::txn::{Orphans, State, StatePool};
 use crate::validate::{BackwardValidator, Validator};
 
@@ -30,6 +31,7 @@ mod begin;
 pub(crate) mod bulk_load;
 pub(crate) mod change_capture;
 mod commit;
+pub(crate) mod cores;
 mod explain;
 mod exported;
 mod follow;
@@ -46,7 +48,6 @@ mod prepare;
 mod prune;
 mod read;
 mod read_view;
-mod readers;
 mod replay;
 mod rerun;
 mod savepoint;
@@ -65,12 +66,11 @@ pub use exported::ExportedSnapshot;
 pub use follow::{ReplicatedRecord, move_transactions};
 pub use history::{History, HistoryError, HistoryStatus, Retention, TimestampFloor};
 pub use large::{Draft, Encoded, LargeRecordFile};
-pub use lock::TableLockTag;
+pub use lock::{TableLockKey, TableLockTag};
 pub use lock_status::{SeenLock, SeenLocks};
 pub use parts::Parts;
 pub use prepare::{Decision, PrepareDraft, PreparedAt, Proposal, Unfinished};
 pub use read_view::{ReadView, SuspendedStatement};
-pub use readers::Readers;
 pub use replay::ReplayError;
 pub use rerun::Rerun;
 pub use validation::{SlicedValidation, ValidationStep};
@@ -145,12 +145,12 @@ pub struct Shard {
     locks: LockManager,
     #[cfg(feature = "policies")]
     policy: policy::locking::PolicyState,
-    tracked: ActiveSet,
-    plain: ActiveSet,
+    tracked: SnapshotSet,
+    plain: SnapshotSet,
     pins: pin::Pins,
-    /// Set if reader cores read these engines too.
+    /// Set if other cores read these engines too.
     read_watermark: Option<Arc<ReadWatermark>>,
-    readers: Readers,
+    role: Role,
     events: Vec<Event>,
     publisher: ChangePublisher,
     change_capture: Rc<change_capture::ChangeCapture>,
@@ -252,11 +252,11 @@ impl Shard {
             locks: LockManager::default(),
             #[cfg(feature = "policies")]
             policy: Default::default(),
-            tracked: ActiveSet::default(),
-            plain: ActiveSet::default(),
+            tracked: SnapshotSet::default(),
+            plain: SnapshotSet::default(),
             pins: pin::Pins::default(),
             read_watermark: None,
-            readers: Readers::default(),
+            role: Role::Alone,
             events: Vec::new(),
             publisher: ChangePublisher::default(),
             change_capture: Rc::default(),
@@ -287,6 +287,12 @@ impl Shard {
         self.events.drain(..)
     }
 
+    /// Adds the events that other cores have caused: the ends of lock waits. The next one wakes `waker`.
+    #[doc(hidden)]
+    pub fn collect_events(&mut self, waker: &std::task::Waker) {
+        self.locks.collect_events(&mut self.events, waker);
+    }
+
     /// Returns whether there are no events to take.
     pub fn no_events(&self) -> bool {
         self.events.is_empty()
@@ -301,7 +307,7 @@ impl Shard {
         }
         self.locks.shed();
         Parts::prune(self);
-        Readers::update_horizon(self);
+        Owner::update_horizon(self);
         History::advance(self);
         let now = self.clock.monotonic_nanos();
         self.locks.expire(now, &mut self.events);
@@ -346,9 +352,10 @@ impl Shard {
         self.read_watermark.as_ref().map_or(oldest, |read_watermark| read_watermark.gc_watermark(oldest))
     }
 
-    /// Returns the number of open read-write transactions that have taken a snapshot.
+    /// Returns the number of open read-write transactions that have taken a snapshot, on all cores.
     pub fn writers(&self) -> usize {
-        self.tracked.len()
+        let watermark = self.read_watermark.as_ref().filter(|_| Owner::has_visitors(self));
+        self.tracked.len() + watermark.map_or(0, |watermark| watermark.writers())
     }
 
     /// Returns the shard's counters and sizes.
@@ -372,9 +379,9 @@ impl Shard {
             return;
         }
         self.poisoned = Some(reason.into());
-        self.publish_watermark();
         self.unstable.clear();
         self.store.window.hide_all();
+        self.publish_watermark();
         self.events.push(Event::Poisoned);
     }
 

@@ -5,7 +5,7 @@ use cairn_base::Timestamp;
 use super::Shard;
 use super::read_view::ReadView;
 use crate::mode::Isolation;
-use crate::snapshots::PinCounts;
+use crate::snapshots::{PinCounts, Publication};
 use crate::txn::{State, Txn};
 
 /// The pinned timestamps.
@@ -18,6 +18,12 @@ pub(super) struct Pins {
 }
 
 impl Pins {
+    /// Returns the pins of a worker. Its hold covers a new pin only from its next wait on, and the pinned snapshot may
+    /// be closed before that, so the owner must see each pin at once.
+    pub(super) fn published(publication: &Publication) -> Self {
+        Self { points: PinCounts::published(publication.clone()), ranges: PinCounts::published(publication.clone()) }
+    }
+
     /// Releases the snapshot that [`Shard::suspend_statement`] retained.
     #[inline]
     pub(super) fn release_retained_snapshot(&mut self, state: &mut State) {

@@ -196,15 +196,15 @@ impl Shard {
             let _ = self.validation().reads_hold(txn.state());
         }
         let state = txn.state_mut();
-        let locks = self.locks.taken_since(&state.locks, 0).map(|(space, key, mode)| (space, mode, key.to_vec()));
+        let mut locks = Vec::new();
+        self.locks.for_each_since(&state.locks, 0, |space, key, mode| locks.push((space, mode, key.to_vec())));
         #[cfg(feature = "policies")]
-        let locks =
-            locks.chain(state.deferred_locks.iter().map(|lock| (lock.space, lock.mode.into(), lock.key.to_vec())));
+        locks.extend(state.deferred_locks.iter().map(|lock| (lock.space, lock.mode.into(), lock.key.to_vec())));
         let guards = state.guards.get_mut();
         let guarded = guards.iter().map(|guard| (guard.space, Read::Range(guard.range.as_range())));
         let reads = state.reads.get_mut();
         let reads = Watched::of(reads.iter().map(|read| (read.space, read.read)).chain(guarded));
-        let (locks, writes) = (locks.collect(), bulk_load::take(&mut state.writes));
+        let writes = bulk_load::take(&mut state.writes);
         PrepareDraft { at, note, writes, bytes_max: self.config.batch_bytes_max, locks, reads, role: Role::Whole }
     }
 
@@ -338,7 +338,7 @@ impl Shard {
         let Body { prepared, record, locks, reads } = Body::parse(body)?;
         RecordView::parse(record)?.ops().try_for_each(|op| op.map(drop))?;
         self.last_txn += 1;
-        let mut state = Box::new(State::new(self.config.reads_bytes_max, &self.orphans));
+        let mut state = Box::new(State::new(self.config.reads_bytes_max));
         state.locks.reset(TxnId(self.last_txn));
         for (space, mode, key) in &locks {
             if fault!(RestartForgetsLocks) {
@@ -476,8 +476,8 @@ impl Shard {
         match self.locks.acquire(&mut state.locks, request, &mut self.events) {
             Acquired::Queued(ticket) => {
                 self.stats.lock_waits += 1;
-                let ended = State::new(self.config.reads_bytes_max, &self.orphans);
-                let txn = Txn::new(Box::new(std::mem::replace(state, ended)));
+                let ended = State::new(self.config.reads_bytes_max);
+                let txn = Txn::new(Box::new(std::mem::replace(state, ended)), &self.orphans);
                 self.unfinished = Some(Unfinished { txn, rest, blocker: other });
                 TxnError::Undecided(ticket)
             }

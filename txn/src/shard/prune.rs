@@ -24,18 +24,18 @@ impl Shard {
         self.store.engines.iter().for_each(|(_, engine)| engine.retain_snapshots(&snapshots));
         if snapshots.oldest_point().is_some() {
             self.late.retain_for(&snapshots);
-            self.retain_positions(&snapshots);
+            retain_positions(self, &snapshots);
         }
     }
+}
 
-    /// Keeps the commits that are the newest of some snapshot.
-    fn retain_positions(&mut self, snapshots: &OpenSnapshots) {
-        let mut superseded: Timestamp = self.last.at;
-        for _ in 0..self.positions.len() {
-            let Some(position) = self.positions.pop_back() else { break };
-            if snapshots.can_see(position.at, std::mem::replace(&mut superseded, position.at)) {
-                self.positions.push_front(position);
-            }
+/// Keeps the commits that are the newest of some snapshot.
+fn retain_positions(shard: &mut Shard, snapshots: &OpenSnapshots) {
+    let mut superseded: Timestamp = shard.last.at;
+    for _ in 0..shard.positions.len() {
+        let Some(position) = shard.positions.pop_back() else { break };
+        if snapshots.can_see(position.at, std::mem::replace(&mut superseded, position.at)) {
+            shard.positions.push_front(position);
         }
     }
 }

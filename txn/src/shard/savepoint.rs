@@ -35,10 +35,11 @@ impl Shard {
         self.locks.settle(&mut state.locks);
         if state.tracking {
             let reads = state.reads.get_mut();
-            let taken = self.locks.taken_since(&state.locks, locks);
-            taken
-                .filter(|(.., mode)| mode.row_mode() == LockMode::Update)
-                .for_each(|(space, key, _)| reads.point(space, key, None));
+            self.locks.for_each_since(&state.locks, locks, |space, key, mode| {
+                if mode.row_mode() == LockMode::Update {
+                    reads.point(space, key, None);
+                }
+            });
             state.locked_reads.get_mut().move_since(locked_reads, reads);
         }
         self.locks.release_to(&mut state.locks, locks, &mut self.events);

@@ -1,11 +1,12 @@
-//! Sharing engines with reader cores: one shard writes them and others read them. See
-//! [`ReadWatermark`](crate::ReadWatermark).
+//! Sharing engines with cores that read nothing else, such as coordinators. See [`ReadWatermark`](crate::ReadWatermark).
+//! [Workers](super::cores) also share the window and the locks.
 
 use std::sync::Arc;
 
 use cairn_base::{LogIndex, Timestamp};
 
-use super::{Readers, Shard};
+use super::Shard;
+use super::cores::Owner;
 use crate::read_watermark::ReadWatermark;
 use crate::snapshots::Snapshot;
 
@@ -25,7 +26,7 @@ impl Shard {
         }
     }
 
-    /// Publishes the timestamps up to which reader cores can read the fast and the slow engines.
+    /// Publishes the timestamp up to which other cores can read the fast engines, and the state that workers follow.
     pub(super) fn publish_watermark(&mut self) {
         let Some(read_watermark) = &self.read_watermark else { return };
         let is_there = |(code, registered): (cairn_base::EngineCode, &crate::engines::Registered)| {
@@ -34,10 +35,8 @@ impl Shard {
         let whole = self.poisoned.is_none()
             && self.acknowledged.at == self.durable.at
             && self.store.engines.slots().all(is_there);
-        let unapplied = self.store.window.backlogs().filter_map(|runs| runs.front());
-        let applied = unapplied.map(|oldest| Timestamp(oldest.record.at.0 - 1)).fold(self.durable.at, Timestamp::min);
-        read_watermark.publish_slow_applied(applied);
         read_watermark.publish(whole.then_some(self.durable.at));
-        Readers::update_horizon(self);
+        Owner::publish(self);
+        Owner::update_horizon(self);
     }
 }

@@ -33,7 +33,7 @@ impl Shard {
     /// Returns whether an open transaction has deleted the key, as opposed to only locking or updating it.
     #[doc(hidden)]
     pub fn is_being_deleted(&self, space: SpaceId, key: &[u8]) -> bool {
-        self.locks.deletion_flag(space, key).is_some_and(|is_deleted| is_deleted.get())
+        self.locks.is_deleted(space, key)
     }
 
     /// Writes a key that is protected by the lock on another key, such as an index entry that ends in the locked row's

@@ -11,8 +11,9 @@
 //! Most records enter the [tail](Tail) and leave it a sync later, without any key being copied. Behind an old snapshot
 //! or a slow engine, the tail's oldest keys are merged into [segments](Segment), which bounds the cost of a search.
 //!
-//! Runs and segments never change once they are added, and one thread adds and removes them.
+//! Runs and segments never change once they are added, and one thread adds and removes them. Other cores have a [copy].
 
+mod copy;
 pub(crate) mod overlay;
 mod segment;
 mod tail;
@@ -68,7 +69,7 @@ impl<'a> LeastKeys<'a> {
 pub struct Window {
     tail: Tail,
     /// The keys that have left the tail, oldest first.
-    segments: VecDeque<Segment>,
+    segments: VecDeque<Arc<Segment>>,
     /// The records with at least `large_keys_min` keys, oldest first.
     large: VecDeque<Arc<Run>>,
     /// The unapplied records of bulk loads. No other transaction can have read their spaces, so validation omits them.
@@ -84,8 +85,11 @@ pub struct Window {
     floor: Timestamp,
     /// The timestamp of the newest commit added.
     newest: Timestamp,
-    /// Commits above this timestamp are retained for transactions on reader cores.
-    reader_horizon: Timestamp,
+    /// Commits above this timestamp are retained for transactions on workers.
+    worker_horizon: Timestamp,
+    /// Counts what has been added outside the tail and the backlogs.
+    additions: u64,
+    is_copy: bool,
     /// The keys in `segments` and `large`.
     sorted_keys: usize,
     keys_max: usize,
@@ -116,7 +120,9 @@ impl Window {
             space_change_order: VecDeque::new(),
             floor: start,
             newest: start,
-            reader_horizon: Timestamp::MAX,
+            worker_horizon: Timestamp::MAX,
+            additions: 0,
+            is_copy: false,
             sorted_keys: 0,
             keys_max,
             large_keys_min: large_keys_min.min(tail::KEYS_MAX),
@@ -204,8 +210,8 @@ impl Window {
     }
 
     /// Retains the commits above `horizon`, even if the shard has no open snapshot. Returns whether that is a change.
-    pub(crate) fn set_reader_horizon(&mut self, horizon: Timestamp) -> bool {
-        std::mem::replace(&mut self.reader_horizon, horizon) != horizon
+    pub(crate) fn set_worker_horizon(&mut self, horizon: Timestamp) -> bool {
+        std::mem::replace(&mut self.worker_horizon, horizon) != horizon
     }
 
     /// Starts after a commit that recovery has applied directly to the engines.
@@ -217,7 +223,7 @@ impl Window {
     /// Returns the oldest snapshot against which a transaction may validate.
     #[inline]
     pub(crate) fn horizon(&self, tracked: &ActiveSet, clock: &SharedClock) -> Timestamp {
-        let pinned: Timestamp = clock.oldest_pin().min(self.reader_horizon);
+        let pinned: Timestamp = clock.oldest_pin().min(self.worker_horizon);
         tracked.oldest().map_or(pinned, |oldest| oldest.min(pinned))
     }
 
@@ -225,6 +231,7 @@ impl Window {
     pub(crate) fn add(&mut self, run: Arc<Run>, horizon: Timestamp) {
         let at: Timestamp = run.record.at;
         self.enqueue(&run);
+        self.additions += u64::from(run.contents().changes_spaces() || self.is_large(&run));
         for space in run.contents().created.iter().chain(&run.contents().dropped) {
             self.space_changes.insert(*space, at);
             self.space_change_order.push_back((at, *space));
@@ -246,13 +253,16 @@ impl Window {
     /// Adds a record that only its own transaction can read.
     pub(crate) fn add_bulk_load(&mut self, run: Arc<Run>) {
         self.enqueue(&run);
+        self.additions += 1;
         self.bulk_loads.push(run);
     }
 
-    /// Discards what the engines have applied, unless a tracked snapshot, a pin of `clock` or a reader core needs it.
+    /// Discards what the engines have applied, unless a tracked snapshot, a pin of `clock` or a worker needs it.
     #[inline]
     pub(crate) fn retain_for(&mut self, tracked: &ActiveSet, clock: &SharedClock) {
-        self.discard(self.horizon(tracked, clock));
+        if !self.is_copy {
+            self.discard(self.horizon(tracked, clock));
+        }
     }
 
     fn enqueue(&mut self, run: &Arc<Run>) {
@@ -314,11 +324,11 @@ impl Window {
         self.floor = omitted.fold(self.floor, Timestamp::max);
         self.push_segment(runs.iter().flat_map(|run| SegmentKey::all_of(run)));
         while let Some(first) = self.segments.len().checked_sub(MERGED_SEGMENTS)
-            && Segment::are_mergeable(self.segments.range(first..))
+            && Segment::are_mergeable(self.segments.range(first..).map(Arc::as_ref))
         {
-            let merged: Vec<Segment> = self.segments.drain(first..).collect();
-            self.sorted_keys -= merged.iter().map(Segment::len).sum::<usize>();
-            self.push_segment(merged.iter().flat_map(Segment::iter));
+            let merged: Vec<Arc<Segment>> = self.segments.drain(first..).collect();
+            self.sorted_keys -= merged.iter().map(|segment| segment.len()).sum::<usize>();
+            self.push_segment(merged.iter().flat_map(|segment| segment.iter()));
         }
     }
 
@@ -328,7 +338,8 @@ impl Window {
         let needed = keys.filter(|(key, _)| is_validated(key) || key.at > self.backlogs.applied(key.space.engine()));
         if let Some(segment) = Segment::new(needed.collect(), &self.backlogs) {
             self.sorted_keys += segment.len();
-            self.segments.push_back(segment);
+            self.additions += 1;
+            self.segments.push_back(Arc::new(segment));
         }
     }
 
@@ -357,7 +368,7 @@ impl Window {
     /// Iterates over the segments with commits after `since`, newest first.
     #[inline]
     fn segments_after(&self, since: Timestamp) -> impl Iterator<Item = &Segment> {
-        self.segments.iter().rev().take_while(move |segment| segment.newest() > since)
+        self.segments.iter().rev().map(Arc::as_ref).take_while(move |segment| segment.newest() > since)
     }
 
     /// Iterates over the large records after `since`, newest first.

@@ -69,6 +69,19 @@ impl Backlogs {
         }
     }
 
+    /// See [`Window::follow`].
+    pub(super) fn follow(&mut self, source: &Self) {
+        self.engines.resize_with(source.engines.len(), Backlog::new);
+        for (own, source) in self.engines.iter_mut().zip(&source.engines) {
+            let oldest: LogIndex = source.runs.front().map_or(LogIndex::MAX, |run| run.record.index);
+            while own.runs.pop_front_if(|run| run.record.index < oldest).is_some() {}
+            // What remains is a prefix of the source.
+            own.runs.extend(source.runs.range(own.runs.len()..).cloned());
+            own.applied = source.applied;
+        }
+        self.versions = source.versions;
+    }
+
     #[inline]
     fn of(&self, engine: EngineCode) -> &Backlog {
         self.engines.get(usize::from(engine.0)).unwrap_or(&EMPTY)

@@ -39,7 +39,7 @@ type Link = u64;
 #[derive(Debug)]
 pub(super) struct Tail {
     heads: Box<[Link; SLOTS]>,
-    runs: VecDeque<LinkedRun>,
+    runs: VecDeque<Arc<LinkedRun>>,
     /// The number of the oldest run.
     first: u64,
     keys: usize,
@@ -51,8 +51,8 @@ struct LinkedRun {
     run: Arc<Run>,
     /// The [`space_bit`] of each space that it writes.
     spaces: u64,
-    /// For each key, the previous one in its slot.
-    previous: Vec<Link>,
+    /// For each key, the previous one in its slot, and that slot.
+    previous: Vec<(Link, u16)>,
     /// The [`head`] of each key, once a range search has needed them.
     prefixes: OnceLock<Vec<u128>>,
 }
@@ -79,17 +79,39 @@ impl Tail {
         let (first_link, mut spaces): (Link, u64) = ((self.first + self.runs.len() as u64) << POSITION_BITS, 0);
         let link = |(position, (space, key)): (usize, (SpaceId, &[u8]))| {
             spaces |= space_bit(space);
-            std::mem::replace(&mut self.heads[key_hash(space, key) as usize % SLOTS], first_link + position as u64)
+            let slot: usize = key_hash(space, key) as usize % SLOTS;
+            (std::mem::replace(&mut self.heads[slot], first_link + position as u64), slot as u16)
         };
-        let previous: Vec<Link> = run.keys().enumerate().map(link).collect();
+        let previous: Vec<(Link, u16)> = run.keys().enumerate().map(link).collect();
         self.keys += run.len();
         self.bytes += run.record.bytes.len();
-        self.runs.push_back(LinkedRun { run, spaces, previous, prefixes: OnceLock::new() });
+        self.runs.push_back(Arc::new(LinkedRun { run, spaces, previous, prefixes: OnceLock::new() }));
+    }
+
+    /// See [`Window::follow`](super::Window::follow). The heads of skipped runs would only end their chains.
+    pub(super) fn follow(&mut self, source: &Self) {
+        if source.first < self.first || source.first + (source.runs.len() as u64) < self.first + self.runs.len() as u64
+        {
+            // The source is a new copy, to which this one's links mean nothing.
+            *self = Self::new();
+        }
+        let left: usize = (source.first - self.first).min(self.runs.len() as u64) as usize;
+        self.runs.drain(..left);
+        (self.first, self.keys, self.bytes) = (source.first, source.keys, source.bytes);
+        for linked in source.runs.range(self.runs.len()..) {
+            let links = (self.first + self.runs.len() as u64) << POSITION_BITS..;
+            linked
+                .previous
+                .iter()
+                .zip(links)
+                .for_each(|((_, slot), link)| self.heads[usize::from(*slot) % SLOTS] = link);
+            self.runs.push_back(Arc::clone(linked));
+        }
     }
 
     /// Removes the oldest run.
     pub(super) fn pop(&mut self) -> Option<Arc<Run>> {
-        let run: Arc<Run> = self.runs.pop_front()?.run;
+        let run: Arc<Run> = Arc::clone(&self.runs.pop_front()?.run);
         self.first += 1;
         self.keys -= run.len();
         self.bytes -= run.record.bytes.len();
@@ -125,7 +147,8 @@ impl Tail {
     ) -> Option<Visible<'_>> {
         let mut link: Link = self.heads[hash as usize % SLOTS];
         loop {
-            let LinkedRun { run, previous, .. } = &self.runs[(link >> POSITION_BITS).checked_sub(self.first)? as usize];
+            let LinkedRun { run, previous, .. } =
+                &*self.runs[(link >> POSITION_BITS).checked_sub(self.first)? as usize];
             let position: usize = link as usize % KEYS_MAX;
             if run.record.at <= since {
                 return None;
@@ -133,7 +156,7 @@ impl Tail {
             if run.record.at <= upto && run.key(position) == (space, key) {
                 return Some(run.version(position));
             }
-            link = previous[position];
+            link = previous[position].0;
         }
     }
 
@@ -151,7 +174,8 @@ impl Tail {
     ) -> impl Iterator<Item = &'a Run> + use<'a> {
         let wanted: RangeInclusive<u128> = heads_of(space, range);
         let recent = self.runs.iter().rev().take_while(move |linked| linked.run.record.at > since);
-        let may_write = move |linked: &&LinkedRun| linked.spaces & space_bit(space) != 0 && linked.may_write(&wanted);
+        let may_write =
+            move |linked: &&Arc<LinkedRun>| linked.spaces & space_bit(space) != 0 && linked.may_write(&wanted);
         recent.filter(may_write).map(|linked| linked.run.as_ref())
     }
 }

@@ -222,6 +222,14 @@ impl SessionActivity {
         self.transaction_began.set(offloaded.transaction_began.load(Ordering::Relaxed));
         self.changed.set(offloaded.changed.load(Ordering::Relaxed));
         self.query.borrow_mut().clone_from(&offloaded.query.lock().unwrap_or_else(PoisonError::into_inner));
+        if offloaded.is_on_worker.load(Ordering::Relaxed) {
+            self.application
+                .borrow_mut()
+                .clone_from(&offloaded.application.lock().unwrap_or_else(PoisonError::into_inner));
+            self.txn.set(TxnId(offloaded.txn.load(Ordering::Relaxed)));
+            let since = Some(offloaded.waits_since.load(Ordering::Relaxed)).filter(|since| *since != 0);
+            self.wait_event.set(since.map(|since| ("Lock", "transactionid", since)));
+        }
     }
 
     /// Whether `reader` may see this session's query, state and client address.
@@ -230,7 +238,6 @@ impl SessionActivity {
     }
 
     fn to_row_data(&self, waits_for_table: bool) -> Activity {
-        self.read_offloaded_activity();
         let state = self.state.get();
         let time = |at: i64| (at != 0).then_some(at);
         let waits_for = match (self.wait_event.get(), state) {
@@ -307,7 +314,7 @@ impl Sessions {
 
     /// Returns the activity records of all sessions, ordered by process ID.
     pub fn all(&self) -> Vec<Rc<SessionActivity>> {
-        self.local.borrow().values().cloned().collect()
+        self.local.borrow().values().inspect(|session| session.read_offloaded_activity()).cloned().collect()
     }
 }
 
@@ -692,7 +699,8 @@ pub fn take_activity_snapshot(backend: &mut Backend, prepared: &Prepared) {
 }
 
 /// Records that the session is waiting for its client.
-pub(crate) fn report_idle(backend: &Backend) {
+#[doc(hidden)]
+pub fn report_idle(backend: &Backend) {
     backend.side_effects.apply_unlocks();
     backend.statement.time_recorded.set(false);
     let ended = backend.statistics.take_statement_end(backend.activity.statement_began.get());
@@ -705,6 +713,16 @@ pub(crate) fn report_idle(backend: &Backend) {
     if let Some(offloaded) = &backend.connection.offloaded_activity {
         offloaded.changed.store(backend.activity.changed.get(), Ordering::Relaxed);
         offloaded.state.store(backend.activity.state.get() as u8, Ordering::Relaxed);
+        let mut application = offloaded.application.lock().unwrap_or_else(PoisonError::into_inner);
+        application.clone_from(&backend.activity.application.borrow());
+    }
+}
+
+/// Shows since when the session waits for a row or a table, or that it no longer does.
+pub(crate) fn report_lock_wait(backend: &Backend, since: Option<i64>) {
+    backend.activity.wait_event.set(since.map(|since| ("Lock", "transactionid", since)));
+    if let Some(offloaded) = &backend.connection.offloaded_activity {
+        offloaded.waits_since.store(since.unwrap_or(0), Ordering::Relaxed);
     }
 }
 

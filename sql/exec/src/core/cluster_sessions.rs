@@ -9,10 +9,9 @@ use std::rc::Rc;
 
 use cairn_sql_catalog::Oid;
 use cairn_sql_catalog::cumulative::ShardCounts;
-use cairn_sql_catalog::spaces::locked_table;
 use cairn_sql_catalog::system::activity::{HeldLock, Locked};
 use cairn_sql_types::{SqlError, SqlState};
-use cairn_txn::{Readers, TxnId};
+use cairn_txn::TxnId;
 use rustc_hash::FxHashSet;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc::UnboundedSender;
@@ -201,7 +200,7 @@ impl Sessions {
 
     /// Returns the sessions of this core, followed by those that other instances have reported.
     pub fn all_in_cluster(&self) -> Vec<Rc<SessionActivity>> {
-        self.local.borrow().values().chain(self.cluster.reported.borrow().values()).cloned().collect()
+        self.all().into_iter().chain(self.cluster.reported.borrow().values().cloned()).collect()
     }
 }
 
@@ -231,11 +230,6 @@ pub(super) fn add_listed_locks(core: &Core, locks: &mut Vec<HeldLock>) {
             waits_since: None,
         }));
     }
-    let (on_readers, sessions) = (core.with_shard(|shard| Readers::listed_locks(shard)), core.sessions.local.borrow());
-    locks.extend(on_readers.into_iter().filter_map(|(process, table)| {
-        let (what, database) = (Locked::Relation(locked_table(&table)?), sessions.get(&process)?.database.oid);
-        Some(HeldLock { what, database, process, mode: "AccessShareLock", waits_since: None })
-    }));
 }
 
 /// Lists an idle delegate's session as one that runs on its own instance.

@@ -45,7 +45,7 @@ use cairn_sql_catalog::{Catalog, CatalogError, Oid, large_objects, load, prepare
 use cairn_sql_parser::utility::TraceCommand;
 use cairn_sql_short::RowIds;
 use cairn_sql_types::{Datum, SqlError, SqlState};
-use cairn_txn::{Access, Encoded, EngineError, Engines, Event, Isolation, ReadTask, Shard, Txn, TxnId};
+use cairn_txn::{Access, Encoded, EngineError, Engines, Event, Isolation, ReadTask, Shard, Txn, TxnId, Worker};
 use rustc_hash::FxHashMap;
 
 pub use crate::compat::gate;
@@ -81,6 +81,7 @@ use crate::transaction::notify::NotificationQueue;
 use crate::transaction::replay::holds::Holds;
 use crate::transaction::timestamps::{self, CoreTimestamps};
 use crate::transaction::two_phase::{PreparedSchema, PreparedTransactions};
+use crate::worker::WorkerCore;
 
 /// PostgreSQL's epoch, 2000-01-01, in microseconds since 1970.
 const POSTGRES_EPOCH_MICROS: i64 = 946_684_800_000_000;
@@ -257,6 +258,8 @@ pub struct Core {
     pub is_read_only: bool,
     /// The state of a reader core. `None` on the primary core.
     pub reader: Option<FastPathState>,
+    /// The state of a worker core.
+    pub(crate) worker: OnceCell<WorkerCore>,
     /// The state of a coordinator other than the catalog shard.
     pub(crate) coordinator: Option<CoordinatorState>,
     /// On the catalog shard, what it has published to the other coordinators.
@@ -409,6 +412,7 @@ impl Core {
             site: Site::Primary,
             is_read_only: false,
             reader: None,
+            worker: OnceCell::new(),
             coordinator: None,
             grantor: Grantor::default(),
             fences: Fences::default(),
@@ -423,6 +427,7 @@ impl Core {
     /// and time through it.
     pub fn with_shard<T>(&self, work: impl FnOnce(&mut Shard) -> T) -> T {
         let mut shard = self.shard.borrow_mut();
+        Worker::follow(&mut shard);
         let result = work(&mut shard);
         if !shard.no_events() {
             self.waits.deliver(shard.take_events());

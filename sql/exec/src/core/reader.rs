@@ -1,32 +1,18 @@
-//! Reader cores. A reader core has no shard of its own, and runs the plain reads of offloaded sessions.
-//!
-//! ```text
-//!   primary core                                        reader core
-//!   session --- settings, prepared statements --------> offloaded session: plain reads from the engines
-//!      ^ sleeps                                            | any other statement, or any error
-//!      +-------------------------- returns with its transaction, and retries the statement
-//! ```
-//! A reader core needs no messages from the primary core. It reads at the published watermark, up to which all commits
-//! are applied, using a shared catalog snapshot ([`CatalogSnapshot`]). Reads are suspended during schema changes.
-//! Offloaded reads have no side effects, so any that cannot complete is retried on the primary core.
+//! What the primary core publishes to the cores without a shard: [workers](crate::worker) and coordinators. The released
+//! names call both *readers*.
 
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cairn_base::seam::Clock;
-use cairn_base::{CommitOutcome, EngineCode, LogIndex};
+use cairn_base::{CommitOutcome, LogIndex};
 use cairn_sql_analytics::Analytics;
-use cairn_sql_binder::Flags;
-use cairn_sql_binder::tree::Expr;
 use cairn_sql_catalog::shared::Shared;
-use cairn_sql_catalog::spaces::table_lock_key;
 use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_types::SqlError;
-use cairn_sql_types::kernel::{Body, Volatility};
-use cairn_txn::{ReadWatermark, ReaderTransaction, Readers, Shard, SnapshotGuard};
+use cairn_txn::{Owner, ReadWatermark, Shard, SnapshotGuard, TxnId};
 use rustc_hash::FxHashMap;
 
 use crate::backend::Backend;
@@ -35,9 +21,7 @@ use crate::core::database::Database;
 use crate::core::gate::FastPathGate;
 use crate::core::standby::LoadedMetadata;
 use crate::core::{Core, CoreConfig, Runtime, initial_settings};
-use crate::execute::statements::is_plain_read;
 use crate::failure::Failure;
-use crate::functions::placement::needs_catalog_shard;
 use crate::layers::Layers;
 use crate::lease::cache::{CatalogCache, NEVER};
 use crate::lease::grantor;
@@ -45,21 +29,8 @@ use crate::pipeline::Site;
 use crate::plan::prepared::Prepared;
 use crate::transaction::explicit_locks::ExplicitLocks;
 use crate::transaction::local_locks::LocalLocks;
-
-/// How long a reader core waits for a slow engine to apply the commits in a snapshot.
-const APPLY_WAIT_MAX: Duration = Duration::from_micros(250);
-
-/// The stable host functions that depend only on what a session's copy has.
-const SESSION_FUNCTIONS: [&str; 8] = [
-    "current_database",
-    "current_schema",
-    "current_schemas",
-    "current_setting",
-    "current_user",
-    "pg_backend_pid",
-    "session_user",
-    "version",
-];
+use crate::worker::Workers;
+use crate::worker::admit::{Class, classify};
 
 /// The catalog snapshot and read watermark that the primary core publishes to reader cores.
 #[derive(Debug)]
@@ -72,8 +43,8 @@ pub struct CatalogSnapshot {
     pub(crate) cache: Arc<CatalogCache>,
     published: Mutex<Catalogs>,
     schema_changes: AtomicU64,
-    /// Whether a transaction with several statements may run on a reader core.
-    pub(crate) allows_blocks: AtomicBool,
+    /// `None` on an instance that leases its catalog.
+    pub(crate) workers: Option<Workers>,
     pub(crate) explicit_locks: Arc<ExplicitLocks>,
 }
 
@@ -87,14 +58,14 @@ pub(crate) struct Catalogs {
 impl CatalogSnapshot {
     /// Creates the snapshot of an instance that leases its catalog. It serves only a coordinator.
     pub(crate) fn leased() -> Self {
-        let (gate, cache, published, schema_changes, allows_blocks, explicit_locks) = Default::default();
+        let (gate, cache, published, schema_changes, explicit_locks) = Default::default();
         Self {
             tide: Arc::new(ReadWatermark::new(0)),
             gate,
             cache,
             published,
             schema_changes,
-            allows_blocks,
+            workers: None,
             explicit_locks,
         }
     }
@@ -130,8 +101,21 @@ pub struct OffloadedActivity {
     pub(crate) changed: AtomicI64,
     /// The text of the last statement, truncated.
     pub(crate) query: Mutex<String>,
-    /// Set if the session is on a reader core and may run transaction blocks there.
-    pub(crate) transaction: OnceLock<Arc<ReaderTransaction>>,
+    /// Its `application_name`.
+    pub(crate) application: Mutex<String>,
+    /// Whether it is on a worker, whose transactions are in the primary core's lock table.
+    pub(crate) is_on_worker: AtomicBool,
+    /// The ID of its last transaction, and the start of its lock wait or zero.
+    pub(crate) txn: AtomicU64,
+    pub(crate) waits_since: AtomicI64,
+}
+
+impl OffloadedActivity {
+    /// Must precede the transaction's first lock, through whose mutex other cores then see this.
+    #[inline]
+    pub(crate) fn report_transaction(&self, id: TxnId) {
+        self.txn.store(id.0, Ordering::Relaxed);
+    }
 }
 
 /// The catalog and the snapshot of a reader core or a coordinator.
@@ -160,7 +144,8 @@ impl Backend {
             locks: LocalLocks::default(),
             changed: AtomicI64::new(self.core.now()),
             query: Mutex::new(self.activity.query.borrow().clone()),
-            transaction: OnceLock::new(),
+            application: Mutex::new(self.activity.application.borrow().clone()),
+            ..OffloadedActivity::default()
         });
         *self.activity.offloaded.borrow_mut() = Some(offloaded.clone());
         offloaded
@@ -168,6 +153,10 @@ impl Backend {
 
     /// Records that the session has returned from a reader core.
     pub fn end_offload(&self) {
+        // The session has brought its settings and its transaction, and no longer waits.
+        if self.activity.offloaded().is_some_and(|offloaded| offloaded.is_on_worker.swap(false, Ordering::Relaxed)) {
+            self.activity.wait_event.set(None);
+        }
         self.activity.read_offloaded_activity();
         self.activity.remote_blockers.take();
         *self.activity.offloaded.borrow_mut() = None;
@@ -194,25 +183,22 @@ impl Core {
             cache: Arc::default(),
             published: Mutex::new(self.current_catalogs()),
             schema_changes: AtomicU64::new(0),
-            allows_blocks: AtomicBool::new(false),
+            workers: Some(Workers::new(self, self.with_shard(|shard| Owner::share(shard, watermark)))),
             explicit_locks: self.explicit_locks.clone(),
         });
         // The server calls this once, at startup.
         let _ = self.shared_snapshot.set(catalog_snapshot.clone());
-        self.with_shard(|shard| shard.share(watermark));
         self.update_reader_blocks(&catalog_snapshot);
         catalog_snapshot.cache.expires.store(NEVER, Ordering::SeqCst);
         grantor::start(self);
         catalog_snapshot
     }
 
-    /// Decides whether blocks may run on reader cores, and tells the shard which of its locks are table locks. A reader
-    /// core can neither take a distributed snapshot nor know that this core refuses writes.
+    /// Decides whether blocks may run on workers, which
+    /// can neither take a distributed snapshot nor know that this core refuses writes.
     fn update_reader_blocks(&self, published: &CatalogSnapshot) {
-        published.allows_blocks.store(self.site().can_write() && !self.has_remote_tiers(), Ordering::SeqCst);
-        let (databases, [first, second, ..]) = (self.databases.borrow(), table_lock_key(Oid(0)));
-        let spaces = databases.values().map(|database| database.catalog_spaces.objects);
-        self.with_shard(|shard| Readers::watch_tables(shard, spaces, [first, second]));
+        let is_allowed = self.site().can_write() && !self.has_remote_tiers();
+        published.workers.iter().for_each(|workers| workers.allows_blocks.store(is_allowed, Ordering::SeqCst));
     }
 
     /// Suspends reader cores and coordinators before a schema change commits.
@@ -236,7 +222,7 @@ impl Core {
         grantor::end_revocation(self);
     }
 
-    /// Suspends reader cores until `index` is durable. They read only durable data, but clients may already know of
+    /// Suspends worker cores until `index` is durable. Their READ ONLY snapshots are durable, but clients may already know of
     /// commits up to `index`.
     pub fn suspend_readers_until(self: &Rc<Self>, index: LogIndex) {
         let Some(catalog_snapshot) = self.shared_snapshot.get().filter(|_| index > self.waits.durable_index()) else {
@@ -275,10 +261,10 @@ impl Core {
             layers,
             seed,
         );
-        core.load_catalogs(&catalog_snapshot.lock_catalogs().clone());
+        core.load_published_catalogs(catalog_snapshot);
         let (reader, cumulative) =
             (Some(FastPathState::new(catalog_snapshot.clone())), core.cumulative.instance().register_core(true));
-        Ok(Rc::new(Self { site: Site::Reader, is_read_only: true, reader, cumulative: Arc::new(cumulative), ..core }))
+        Ok(Rc::new(Self { site: Site::Worker, is_read_only: true, reader, cumulative: Arc::new(cumulative), ..core }))
     }
 
     /// Returns whether this is a reader core or a coordinator.
@@ -291,10 +277,15 @@ impl Core {
     /// last one.
     pub fn set_read_snapshot(&self, guard: SnapshotGuard, schema_changed: bool, catalog_snapshot: &CatalogSnapshot) {
         if schema_changed {
-            self.load_catalogs(&catalog_snapshot.lock_catalogs().clone());
+            self.load_published_catalogs(catalog_snapshot);
         }
         self.reader.iter().for_each(|reader| reader.snapshot_guard.set(Some(guard)));
         self.with_shard(|shard| shard.stand_at(guard.at));
+    }
+
+    pub(crate) fn load_published_catalogs(&self, published: &CatalogSnapshot) {
+        let newest = published.lock_catalogs().clone();
+        self.load_catalogs(&newest);
     }
 
     /// Copies the published catalogs, so that cores do not contend on the same reference counts.
@@ -316,11 +307,6 @@ impl Core {
         *self.shared.borrow_mut() = Arc::new(Shared::clone(&newest.shared));
     }
 
-    /// Returns whether the engine applies commits as soon as they are durable.
-    fn applies_promptly(&self, code: EngineCode) -> bool {
-        self.engines.get(code).is_some_and(|engine| !engine.capabilities().slow_apply)
-    }
-
     /// Returns `false`, because reader cores run no statements on shards.
     #[inline]
     pub fn take_fast_path_started(&self) -> bool {
@@ -328,60 +314,9 @@ impl Core {
     }
 }
 
-/// Checks that a reader core can run the plain read `prepared`, which must depend only on rows in the engines.
+/// Checks that a worker core can run the plain read `prepared`, which must depend only on rows in the engines.
 pub fn check_runs_on_reader(backend: &Backend, prepared: &Prepared) -> Result<(), SqlError> {
-    match is_for_readers(backend, prepared) && !prepared.escalation_backoff.consume() && is_applied(backend, prepared) {
-        true => Ok(()),
-        false => Err(retry_on_primary_error()),
-    }
-}
-
-/// Returns whether a statement is a plain read that depends only on local rows and on the session's settings.
-#[doc(hidden)]
-#[inline]
-pub fn is_for_readers(backend: &Backend, prepared: &Prepared) -> bool {
-    *prepared.runs_on_reader.get_or_init(|| is_plain_read(prepared) && is_self_contained(&backend.catalog(), prepared))
-}
-
-fn is_self_contained(catalog: &Catalog, prepared: &Prepared) -> bool {
-    let Some((bound, query)) = prepared.bound.as_ref().zip(prepared.query()) else { return false };
-    let Flags { stable, system, sessions, sequences, on_core, staged, .. } = bound.flags;
-    let is_local = |table: Oid| catalog.table(table).is_some_and(|table| table.clusters.is_empty());
-    !(system || sessions || sequences || on_core || staged || stable && query.any_expr(&mut reads_server_state))
-        && prepared.tables().iter().all(|used| is_local(used.table))
-}
-
-fn reads_server_state(expr: &Expr) -> bool {
-    let (Expr::Call { function, .. } | Expr::SetCall { function, .. }) = expr else { return false };
-    match function.body {
-        _ if function.volatility == Volatility::Immutable => false,
-        Body::Host => !SESSION_FUNCTIONS.contains(&function.name),
-        _ => needs_catalog_shard(function.name),
-    }
-}
-
-/// Returns whether the engines of a statement's tables have all commits in its snapshot. A slow engine is usually just
-/// one commit behind, so waiting for it costs less than moving the session.
-fn is_applied(backend: &Backend, prepared: &Prepared) -> bool {
-    let core = &backend.core;
-    let Some(reader) = &core.reader else { return true };
-    let own = backend.state.active_ref().map(|active| active.txn.snapshot());
-    let Some(at) = own.or(reader.snapshot_guard.get().map(|guard| guard.at)) else { return false };
-    let has_applied = || reader.catalog_snapshot.tide.slow_engines_have_applied(at);
-    if has_applied() || !reads_slow_engine(core, &backend.catalog(), prepared) {
-        return true;
-    }
-    let deadline = core.instant() + APPLY_WAIT_MAX;
-    while !has_applied() && core.instant() < deadline {
-        std::thread::yield_now();
-    }
-    has_applied()
-}
-
-fn reads_slow_engine(core: &Core, catalog: &Catalog, prepared: &Prepared) -> bool {
-    let named = prepared.tables().iter().filter_map(|used| catalog.table(used.table));
-    let mut tables = named.flat_map(|table| std::iter::once(table).chain(catalog.descendants(table)));
-    tables.any(|table| !core.applies_promptly(table.space.engine()))
+    if classify(backend, prepared) == Class::Read { Ok(()) } else { Err(retry_on_primary_error()) }
 }
 
 /// Returns [`Failure::RetryOnPrimary`], for a function that can only return an error. Clients never see it.

@@ -38,15 +38,13 @@ use crate::settings::{Executor, SettingsMark, assign};
 use crate::transaction::deferred_triggers::DeferredTriggerMark;
 use crate::transaction::locks;
 use crate::transaction::notify::NotificationMark;
+use crate::worker;
 
 /// The time after which a statement yields the core between nested statements.
 const SLICE: Duration = Duration::from_millis(1);
 
 /// The units of work after which a time slice ends, whatever the clock says.
 pub(crate) const UNITS_PER_SLICE: usize = 16_384;
-
-/// The time limit on a reader core, where a statement cannot be suspended.
-const READER_TIME_MAX: Duration = Duration::from_millis(5);
 
 /// The memory for buffered rows of a statement that cannot move to the analytics executor.
 const CORE_ONLY_BYTES_MAX: usize = 2 << 30;
@@ -187,14 +185,14 @@ impl Run<'_> {
         if self.plan.is_single_row() {
             return Limits::default();
         }
-        let (decoded, is_reader) = (backend.settings.decoded(), backend.repeats_failures());
+        let decoded = backend.settings.decoded();
         let can_escalate =
             HAS_THREADS && self.can_escalate && super::routing::executor_for(backend, self.prepared) != Executor::Short;
         let bytes_max = if can_escalate { Limits::default().memory_bytes_max } else { CORE_ONLY_BYTES_MAX };
         Limits {
             rows_visited_max: can_escalate.then(|| routing::budget(self.plan)),
-            rows_per_turn: (!is_reader).then_some(if decoded.is_stepwise { 1 } else { UNITS_PER_SLICE }),
-            time_max: is_reader.then_some(READER_TIME_MAX),
+            rows_per_turn: Some(if decoded.is_stepwise { 1 } else { UNITS_PER_SLICE }),
+            time_max: None,
             parts_escalate: can_escalate,
             memory_bytes_max: quota::limit_buffers(backend, bytes_max),
         }
@@ -238,10 +236,8 @@ impl Run<'_> {
     #[inline]
     fn slice<T>(&self, backend: &mut Backend, work: impl FnOnce(&mut Backend) -> T) -> T {
         // A participant's calls only prepare its next statement.
-        backend.statement.set_config.get_mut().can_suspend = !self.plan.is_single_row()
-            && self.prepared.has_side_effects()
-            && !backend.repeats_failures()
-            && !backend.activity.participant.get();
+        backend.statement.set_config.get_mut().can_suspend =
+            !self.plan.is_single_row() && self.prepared.has_side_effects() && !backend.activity.participant.get();
         let done = work(backend);
         backend.statement.set_config.get_mut().can_suspend = false;
         done
@@ -354,7 +350,7 @@ impl Run<'_> {
         let objects = backend.database.catalog_spaces.objects;
         matches!(locks::try_lock_statement_tables(backend, self.prepared), Ok(None))
             && revalidate::is_plan_current(backend, self.prepared)
-            && (!backend.core.site().owns_shard()
+            && (backend.core.site() == Site::Coordinator
                 || backend.is_in_past()
                 || std::mem::take(&mut backend.statement.scratch.unlocked_partitions).into_iter().all(|partition| {
                     let tag = locks::table_tag(objects, partition);
@@ -394,6 +390,7 @@ impl Run<'_> {
                     if error.state() == SqlState::SERIALIZATION_FAILURE && version != backend.catalog_version() => {}
                 fetched => fetched?,
             },
+            Stop::Pause if worker::commit::would_be_refused(backend) => return Err(Failure::Move),
             Stop::Pause => {
                 backend.yield_and_check(self.deadline).await?;
                 progress.last_yield = backend.core.instant();

@@ -13,11 +13,11 @@ use crate::plan::prepared::Prepared;
 use crate::transaction::handover::move_request;
 
 impl Backend {
-    /// Fails with a move request on a coordinator.
+    /// Fails with a move request on a coordinator or a worker core.
     #[doc(hidden)]
     #[inline]
     pub fn require_catalog_shard(&self) -> Result<(), SqlError> {
-        if self.core.is_coordinator() { Err(move_request()) } else { Ok(()) }
+        if self.core.site().owns_shard() { Ok(()) } else { Err(move_request()) }
     }
 
     /// Returns whether a statement accesses any remote table.

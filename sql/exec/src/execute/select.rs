@@ -375,6 +375,9 @@ pub fn start_on_pool<'a>(
     deadline: Option<Instant>,
 ) -> BoxFuture<'a, Result<RunningQuery, Failure>> {
     Box::pin(async move {
+        if backend.repeats_failures() {
+            return Err(Failure::RetryOnPrimary);
+        }
         if prepared.bound.as_ref().is_some_and(|bound| bound.flags.clusters) {
             Box::pin(activity::fetch_replica_set_status(backend, deadline)).await?;
         }

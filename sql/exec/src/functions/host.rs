@@ -40,11 +40,13 @@ use crate::functions::seeded_random::{SPLIT_MIX_STEP, split_mix};
 use crate::functions::sequences::SessionSequences;
 use crate::functions::set_config::{PendingSettings, SettingChange, SharedSettingChanges};
 use crate::functions::side_effects::SideEffects;
+use crate::pipeline::Site;
 use crate::settings::table::{Definition, definition, definitions};
 use crate::transaction::handover::move_request;
 use crate::transaction::ids;
 use crate::transaction::replay::values::Source;
 use crate::transaction::two_phase::PreparedTransactions;
+use crate::worker::admit::{is_primary_function, is_primary_setting};
 
 const PREPARED: &str = "pg_prepared_xacts";
 
@@ -182,6 +184,9 @@ impl SessionHost<'_> {
         }
         let change = parse_set_config(args)?;
         caller.check_set_config(&change.0, self.facts.is_participant())?;
+        if self.core.site() == Site::Worker && is_primary_setting(&change.0) {
+            return Err(move_request());
+        }
         let canonical = self.facts.settings().canonical_value(&change.0, change.1.as_deref())?;
         if !self.set_config.borrow().can_suspend {
             self.side_effects.charge(self.facts.settings().decoded().quotas.memory(self.memory), args)?;
@@ -230,7 +235,12 @@ impl Host for SessionHost<'_> {
         {
             return Ok(Datum::text(value));
         }
-        if self.core.is_coordinator() && super::placement::needs_catalog_shard(function.name) {
+        let must_move = match self.core.site() {
+            Site::Coordinator => super::placement::needs_catalog_shard(function.name),
+            Site::Worker => is_primary_function(function.name),
+            Site::Primary | Site::Follower | Site::Baked => false,
+        };
+        if must_move {
             return Err(move_request());
         }
         // Identity columns allocate each value as the bootstrap superuser, so that case avoids the lookup.

@@ -35,6 +35,8 @@ pub(crate) struct SessionSequences {
     pub(crate) refilled: Vec<Oid>,
     /// Whether `setval` has made the ranges of other instances obsolete.
     pub(crate) must_revoke: bool,
+    /// Whether the transaction has advanced a counter. On a worker, its commit must then store the positions.
+    pub(crate) has_advanced: bool,
     /// The values for a replay. They are kept and undone together with `allocations`.
     pub(crate) values: VolatileValues,
     pub(crate) before_transaction: EarlierValues,
@@ -204,12 +206,10 @@ impl SessionHost<'_> {
                 return Err(large::offloaded());
             }
             None => {
-                let mut sequences = self.core.sequences.borrow_mut();
-                let before = sequences.position(&sequence);
-                (
-                    sequences.next(&sequence).map_err(|end| sequence_exhausted_error(&sequence, end))?,
-                    Origin::Counter(before),
-                )
+                let advanced = self.core.sequences.borrow_mut().advance(&sequence);
+                let (before, value) = advanced.map_err(|end| sequence_exhausted_error(&sequence, end))?;
+                session.has_advanced = true;
+                (value, Origin::Counter(before))
             }
         };
         let last = session.last_of.insert(sequence.oid, value);

@@ -12,7 +12,6 @@ use cairn_sql_types::Datum;
 use super::Site;
 use crate::auth::table_owner;
 use crate::backend::Backend;
-use crate::core::reader;
 use crate::execute::statements::{ResultOptions, is_plain_read};
 use crate::execute::{backpressure, on_demand, routing};
 use crate::lease::fence;
@@ -22,6 +21,7 @@ use crate::plan::variants;
 use crate::settings::Executor;
 use crate::transaction::state::TransactionState;
 use crate::transaction::{explicit_locks, in_doubt, shard_access};
+use crate::worker;
 
 /// The estimated microseconds up to which a query runs as a point read.
 const POINT_READ_MICROS_MAX: f64 = 500.0;
@@ -107,7 +107,7 @@ fn allows_immediate(backend: &Backend, prepared: &Prepared) -> bool {
     // The general path refuses `ctid` at the snapshot of a replication slot.
     let may_read_slot =
         core.slots().has_log() && backend.state.active_ref().is_some_and(|active| active.txn.exported().is_some());
-    core.site().owns_shard()
+    (core.site().owns_shard() || core.site() == Site::Worker && worker::admit::admits_nested(backend, prepared))
         && !backpressure::applies_to(backend, prepared)
         && !(backend.is_failed() || is_watched || may_read_slot || on_demand::is_batch_wanted(&backend.state))
         // The session follows the current rows of its cursors through each write.
@@ -124,7 +124,7 @@ fn point_read_plan(backend: &Backend, prepared: &Prepared, params: &[Datum]) -> 
         && fence::check(backend, prepared).is_ok()
         && shard_access::check_statement(backend, prepared).is_ok()
         && match core.site() {
-            Site::Reader => reader::check_runs_on_reader(backend, prepared).is_ok(),
+            Site::Worker => worker::admit::admits_nested(backend, prepared),
             // A participant's `last_commit` only asks for the newest snapshot.
             _ => backend.last_commit <= durable || backend.is_participant(),
         };

@@ -8,7 +8,7 @@ use crate::core::Core;
 /// |---|---|---|---|
 /// | `Primary` | yes | yes | no |
 /// | `Follower`, `Baked` | yes | no | yes |
-/// | `Reader` | no | no; the session moves first | no |
+/// | `Worker` | no | only rows, through the primary core | no |
 /// | `Coordinator` | no | yes, on shards | no |
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Site {
@@ -18,20 +18,20 @@ pub enum Site {
     Follower,
     /// The core that serves a baked file.
     Baked,
-    /// A reader core, which reads the engines of another core.
-    Reader,
+    /// A [worker core](crate::worker), which executes transactions for another core's shard.
+    Worker,
     /// A coordinator other than the catalog shard.
     Coordinator,
 }
 
 impl Site {
-    /// Returns whether the core has the real lock table and catalog. The others work with copies, and cannot wait for DDL.
+    /// Returns whether the core has the real catalog. The others work with copies, and cannot wait for DDL.
     #[inline]
     pub fn owns_shard(self) -> bool {
         matches!(self, Self::Primary | Self::Follower | Self::Baked)
     }
 
-    /// Returns whether a statement can write without moving to another core.
+    /// Returns whether any write, also one of the server's own, can run without moving to another core.
     #[inline]
     pub fn can_write(self) -> bool {
         matches!(self, Self::Primary | Self::Coordinator)

@@ -82,7 +82,7 @@ pub struct Prepared {
     /// Whether it has constant expressions to fold.
     pub has_constants: OnceCell<bool>,
     /// Whether a reader core can run it.
-    pub(crate) runs_on_reader: OnceCell<bool>,
+    pub(crate) worker_class: OnceCell<crate::worker::admit::Class>,
     /// Unused.
     pub fast_path: OnceCell<Option<FastPathStatement>>,
     /// Its route, if parameter values can confine it to one shard.
@@ -139,7 +139,7 @@ impl Prepared {
             statistics_entry: RefCell::default(),
             needs: OnceCell::new(),
             has_constants: OnceCell::new(),
-            runs_on_reader: OnceCell::new(),
+            worker_class: OnceCell::new(),
             fast_path: OnceCell::new(),
             local_route: OnceCell::new(),
             shard_plan: RefCell::default(),

@@ -163,6 +163,12 @@ static DEFINITIONS: &[Definition] = &[
         "",
         "Shows cluster.commit_wait in milliseconds, or -1 for auto.",
     )),
+    setting(
+        "cairn.parallel_writes",
+        "auto",
+        Kind::Enum(&["auto", "on", "off"]),
+        "Executes writes on all cores; auto does so while one core is saturated.",
+    ),
     setting("cairn.replay_transactions", "on", Kind::Bool, "Runs a serializable transaction again after a conflict."),
     setting("cairn.validate_filters", "on", Kind::Bool, "Ignores concurrent writes to rows that a scan has rejected."),
     setting("cairn.report_shard_map", "off", Kind::Bool, "Reports the shard map's version after each transaction."),

@@ -122,7 +122,8 @@ pub struct AdvisoryLocks(Arc<Mutex<AdvisoryTable>>);
 
 impl AdvisoryLocks {
     /// Returns whether a session holds any lock.
-    pub(crate) fn is_holder(&self, process: i32) -> bool {
+    #[doc(hidden)]
+    pub fn is_holder(&self, process: i32) -> bool {
         self.table().locks.values().any(|lock| lock.holders.contains_key(&process))
     }
 

@@ -31,6 +31,7 @@ use crate::transaction::notify::{self, PendingNotifications};
 use crate::transaction::replay::holds;
 use crate::transaction::state::{ActiveTransaction, Characteristics, TransactionState, isolation_of};
 use crate::transaction::{conflicts, deferred, sliced_validation, table_locks, timestamps, two_phase};
+use crate::worker;
 
 impl Backend {
     /// Begins an implicit transaction with the session's modes, unless one is running.
@@ -88,7 +89,6 @@ pub(super) fn begin_transaction(
     let after = newest_acknowledged(backend);
     let level = local_isolation(backend, isolation, access);
     backend.remote.on_begin(backend);
-    // A transaction on a reader core moves before it writes.
     let is_read_only = backend.core.site().forces_read_only();
     let (access, txn_access) = if is_read_only { (Access::ReadOnly, Access::ReadOnly) } else { (access, txn_access) };
     let mut txn = backend.core.with_shard(|shard| shard.begin_after(level, txn_access, after)).map_err(txn_error)?;
@@ -109,6 +109,8 @@ impl Backend {
         eval.transaction_start = began.unwrap_or(eval.statement_start);
         self.activity.transaction_began.set(eval.transaction_start);
         self.activity.txn.set(id);
+        self.connection.offloaded_activity.iter().for_each(|offloaded| offloaded.report_transaction(id));
+        self.connection.sequences.get_mut().has_advanced = false;
         self.transaction.conflicts.begin_transaction();
     }
 }
@@ -389,6 +391,9 @@ pub async fn commit_local(backend: &mut Backend, client: &mut impl Client) -> Re
         abort_transaction(backend, client);
         return Err(error);
     }
+    if worker::commit::is_needed(backend) {
+        return Box::pin(worker::commit::run(backend, client)).await;
+    }
     // A full queue must fail the transaction while it can still abort.
     if !backend.transaction.pending_notifications.is_empty() {
         let room = backend.core.notifications.borrow().check_capacity(&backend.transaction.pending_notifications);
@@ -415,7 +420,7 @@ pub async fn commit_local(backend: &mut Backend, client: &mut impl Client) -> Re
         backend.core.with_shard(|shard| shard.absorb(&mut txn, reads));
     }
     let changes_schema = catalog.is_some() || shared.is_some();
-    // Reader cores stop before the commit, or they would read the new rows with the old catalog.
+    // Worker cores stop before the commit, or they would read the new rows with the old catalog.
     let schema_change = if changes_schema { backend.core.begin_schema_change() } else { None };
     let id = txn.id();
     let result = match backend.core.with_shard(|shard| shard.take_writes(&mut txn)) {
@@ -477,17 +482,22 @@ pub async fn commit_local(backend: &mut Backend, client: &mut impl Client) -> Re
             backend.core.notifications.borrow_mut().release(wait);
         }
     }
-    // Reader cores see only durable rows, so they get the new catalog no earlier. After a log failure they stay suspended.
+    // A worker's READ ONLY snapshot is durable, so it gets the new catalog no earlier. After a log failure it never does.
     debug_assert!(!changes_schema || wait <= backend.core.waits.durable_index());
     backend.core.end_schema_change(schema_change);
     if commit.wrote {
-        backend.activity.committed_at.set(commit.at);
         if timestamps::has_commit_wait(&backend.core) {
             Box::pin(timestamps::commit_wait(&backend.core, commit.at)).await;
         }
-        backend.connection.proof = LeadershipProof { commits: backend.connection.proof.commits + 1, fresh: true };
+        record_durable_commit(backend, &commit);
     }
     Ok(())
+}
+
+/// Records the session's own commit, which proves that its reads were not stale.
+pub(crate) fn record_durable_commit(backend: &mut Backend, commit: &Commit) {
+    backend.activity.committed_at.set(commit.at);
+    backend.connection.proof = LeadershipProof { commits: backend.connection.proof.commits + 1, fresh: true };
 }
 
 /// Delivers the notifications of a commit for which no session waits.
@@ -587,7 +597,15 @@ pub async fn wait_durable(backend: &mut Backend, index: LogIndex) -> Result<(), 
         return Ok(());
     }
     backend.last_commit = backend.last_commit.max(index);
-    match backend.core.waits.durable(index).await {
+    check_outcome(match backend.core.worker.get() {
+        Some(_) => Box::pin(worker::commit::wait_durable(&backend.core, index)).await,
+        None => backend.core.waits.durable(index).await,
+    })
+}
+
+/// Returns the error for a commit that has not become durable.
+pub(crate) fn check_outcome(outcome: CommitOutcome) -> Result<(), SqlError> {
+    match outcome {
         CommitOutcome::Happened => Ok(()),
         CommitOutcome::DidNotHappen => {
             let message = "could not commit because the leader changed before the transaction was replicated";
@@ -621,6 +639,7 @@ pub fn abort_transaction(backend: &mut Backend, client: &mut impl Client) {
 impl Backend {
     /// Fails the transaction after a statement's error. Must be called for every error that is sent to the client.
     pub fn statement_failed(&mut self) {
+        self.connection.on_worker.deadline = None;
         self.statement.set_config.take();
         self.side_effects.discard();
         let is_recoverable = match &self.state {
@@ -659,6 +678,10 @@ impl Backend {
 /// Stores the sequence positions that this statement advanced. They must be durable before the commit is
 /// acknowledged.
 pub fn flush_sequences(backend: &mut Backend) -> Result<(), SqlError> {
+    // The primary core stores them before it commits a worker's transaction.
+    if backend.core.worker.get().is_some() {
+        return Ok(());
+    }
     let Some(commit) = backend.core.store_sequences()? else { return Ok(()) };
     if let (Some(index), Some(active)) = (commit.wait, backend.state.active()) {
         active.durable_index = active.durable_index.max(index);
@@ -679,8 +702,10 @@ impl Core {
         if !self.sequences.borrow().has_unsaved() {
             return Ok(None);
         }
-        schema_messages::send_reservations(self).map_err(txn_error)?;
-        let flushed = self.with_shard(|shard| self.sequences.borrow_mut().flush(shard)).map_err(catalog_error)?;
+        let unsaved = Vec::from_iter(self.sequences.borrow_mut().collect_unsaved());
+        schema_messages::send_reservations(self, &unsaved).map_err(txn_error)?;
+        let flushed =
+            self.with_shard(|shard| self.sequences.borrow_mut().flush_collected(shard)).map_err(catalog_error)?;
         Ok(flushed.inspect(|commit| self.record_catalog_commit(commit)))
     }
 

@@ -126,7 +126,7 @@ pub fn can_leave_catalog_shard(backend: &Backend) -> bool {
         // The first moves with the session, and only statements that are handed over use the second.
         sequences: _, files_denied: _,
         // Each core has its own.
-        output: _, proof: _, privileges_stamp: _, offloaded_activity: _, clock_answer: _, chooses_isolation: _,
+        output: _, proof: _, privileges_stamp: _, offloaded_activity: _, clock_answer: _, chooses_isolation: _, on_worker: _,
     } = connection;
     let is_audited = (settings.decoded().audit_level != AuditLevel::Off || audit.needs_outcome) && !audit.is_delegate;
     let has_messages = !unreported_settings.is_empty() || *role_changed || notification_signal.is_some();

@@ -67,7 +67,7 @@ pub(crate) fn lock_without_waiting(backend: &mut Backend, prepared: &Prepared) -
         return backend.restart_statement().map(|()| false);
     }
     // A follower's locks and those of a past transaction are only checks, which each statement must repeat.
-    if backend.core.site() == Site::Primary && !backend.is_in_past() {
+    if matches!(backend.core.site(), Site::Primary | Site::Worker) && !backend.is_in_past() {
         backend.transaction.held_tables.add(txn, wanted);
     }
     Ok(true)

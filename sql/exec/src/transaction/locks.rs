@@ -19,6 +19,7 @@ use cairn_txn::{Lock, LockMode, Parts, Shard, SpaceId, TableLockMode, TableLockT
 
 use crate::backend::Backend;
 use crate::core::Core;
+use crate::core::activity::report_lock_wait;
 use crate::core::waits::LockOutcome;
 use crate::execute::backpressure;
 use crate::execute::locality::{self, rows_moved_error};
@@ -30,9 +31,11 @@ use crate::pipeline::Site;
 use crate::plan::prepared::Prepared;
 use crate::plan::{prepare, revalidate};
 use crate::time_travel;
+use crate::transaction::handover::move_request;
 use crate::transaction::old_snapshot::OldSnapshot;
 use crate::transaction::shard_access;
-use crate::transaction::{in_doubt, on_reader, table_locks};
+use crate::transaction::{in_doubt, table_locks};
+use crate::worker;
 
 /// The order in which online table moves lock tables. An order opposite to the application's would deadlock on every
 /// attempt, so a table whose lock failed is locked first from then on.
@@ -157,7 +160,7 @@ pub fn try_lock_statement_tables(backend: &mut Backend, prepared: &Prepared) -> 
     }
     match backend.core.site() {
         Site::Coordinator => return table_locks::lock_statement(backend, prepared).map(|()| None),
-        Site::Reader => return on_reader::lock_tables(&backend.core, &backend.connection, prepared).map(|()| None),
+        Site::Worker => {}
         Site::Primary | Site::Follower | Site::Baked => fence::check(backend, prepared)?,
     }
     let (core, objects) = (&backend.core, backend.database.catalog_spaces.objects);
@@ -191,6 +194,10 @@ pub fn try_lock_statement_tables(backend: &mut Backend, prepared: &Prepared) -> 
                 false => tag.lock(shard, txn, mode, Wait::Wait),
             };
             if let Lock::Queued(ticket) = lock.map_err(txn_error)? {
+                // The holder is probably changing the schema, which a worker's transaction would not survive.
+                if core.site() == Site::Worker {
+                    return Err(move_request());
+                }
                 return Ok(Some(ticket));
             }
         }
@@ -220,9 +227,17 @@ pub async fn wait_for_lock(backend: &mut Backend, ticket: Ticket, deadline: Opti
         backend.core.with_shard(|shard| shard.cancel_wait(ticket));
         return Err(deadlock);
     }
-    backend.activity.wait_event.set(Some(("Lock", "transactionid", backend.core.now())));
-    let outcome = backend.interruptible(deadline, granted).await;
-    backend.activity.wait_event.set(None);
+    backend.connection.on_worker.has_waited = true;
+    report_lock_wait(backend, Some(backend.core.now()));
+    let wait = async {
+        tokio::select! {
+            biased;
+            outcome = granted => Ok(outcome),
+            deadlock = worker::commit::find_deadlock(&backend.core, backend.process) => Err(deadlock),
+        }
+    };
+    let outcome = backend.interruptible(deadline, wait).await.flatten();
+    report_lock_wait(backend, None);
     match outcome {
         Ok(LockOutcome::Granted) => Ok(()),
         Ok(LockOutcome::TimedOut) => {

@@ -21,8 +21,6 @@ pub mod moving;
 pub mod notify;
 pub(crate) mod old_snapshot;
 #[doc(hidden)]
-pub mod on_reader;
-#[doc(hidden)]
 pub mod partition_locks;
 #[doc(hidden)]
 pub mod replay;

@@ -33,7 +33,7 @@ use crate::transaction::locks::wait_for_lock;
 /// Returns whether the session's statements lock the local partitions and referenced tables that they reach.
 #[inline]
 pub(crate) fn locks_on_access(core: &Core, session: &SessionActivity) -> bool {
-    !session.participant.get() && matches!(core.site(), Site::Primary | Site::Reader)
+    !session.participant.get() && matches!(core.site(), Site::Primary | Site::Worker)
 }
 
 /// Returns whether DDL can rely on those locks, and spare ancestors and referencing tables. A recovered prepared

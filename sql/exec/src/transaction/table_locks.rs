@@ -141,8 +141,6 @@ pub fn release(backend: &mut Backend) {
     backend.transaction.explicit_locks.clear();
     if let Some(locks) = &mut backend.transaction.table_locks {
         locks.release();
-    } else if let Some(shared) = super::on_reader::shared_transaction(&backend.connection) {
-        shared.release();
     }
 }
 

@@ -1,4 +1,4 @@
-//! Sessions that move: to a reader core, or to a per-core shard for *local transactions*, which run entirely on its
+//! Sessions that move: to a worker core, or to a per-core shard for *local transactions*, which run entirely on its
 //! core.
 //!
 //! ```text
@@ -41,7 +41,6 @@ pub use self::coordinator::ShardCoordinator;
 pub use self::instances::SessionImage;
 pub use self::moving::{MovingSession, OpenParticipant, PIPE_BYTES};
 pub use self::reader::ReaderCore;
-use crate::state::SessionStateExt;
 
 /// What a session needs to move between cores.
 #[derive(Default)]
@@ -59,8 +58,6 @@ pub(crate) struct Movement {
     /// Used on the primary core.
     readers: reader_policy::ReaderPolicy,
     contention: contention::Contention,
-    /// The number of the reader core on which this copy runs.
-    reader_core: Option<usize>,
     progress: statements::Progress,
     history: statements::History,
     /// The named statements as last exported or imported.
@@ -77,8 +74,8 @@ pub(crate) struct Movement {
     is_delegate: bool,
 }
 
-/// Returns whether a backend is a session's copy on a coordinator or a reader core.
+/// Returns whether a backend is a session's copy on a coordinator or a worker core.
 #[inline]
 pub(crate) fn is_copy(backend: &Backend) -> bool {
-    backend.mobility == Mobility::OnCoordinator || reader::number(&backend.core, backend.session_state.get()).is_some()
+    backend.mobility == Mobility::OnCoordinator || backend.repeats_failures()
 }

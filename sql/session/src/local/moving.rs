@@ -3,6 +3,7 @@
 
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Instant;
 
 use cairn_sql_catalog::cumulative::ShardCounter;
 use cairn_sql_distributed::transaction::handover::{
@@ -12,12 +13,14 @@ use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::cancel::CancelFlag;
 use cairn_sql_exec::client::Client;
 use cairn_sql_exec::core::replica_sets::PeerConnection;
+use cairn_sql_exec::transaction::control;
 use cairn_sql_exec::transaction::handover::{BackendImage, Mobility};
 use cairn_sql_exec::transaction::moving::SessionVariables;
 use cairn_sql_exec::transaction::replay::MovingLog;
 use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_exec::transaction::table_locks::{self, MovingLocks};
-use cairn_sql_exec::transaction::{control, on_reader};
+use cairn_sql_exec::worker::MovingWrites;
+use cairn_sql_exec::worker::attempt::swap_deadline;
 use cairn_sql_types::SqlError;
 use futures::future::LocalBoxFuture;
 use serde::{Deserialize, Serialize};
@@ -100,7 +103,7 @@ impl OpenParticipant {
 #[derive(Debug)]
 pub struct MovingSession {
     pub(super) original: Arc<BackendImage>,
-    /// The number of reads that it has completed on a reader core.
+    /// The number of statements that it has completed on a worker core.
     reads: u32,
     /// The shard whose coordinator the session has left.
     origin: Option<Arc<str>>,
@@ -109,6 +112,8 @@ pub struct MovingSession {
     objects: ObjectImages,
     locks: MovingLocks,
     log: Option<MovingLog>,
+    writes: Option<Box<MovingWrites>>,
+    deadline: Option<Instant>,
     participants: Vec<(DuplexStream, CancelKey)>,
 }
 
@@ -196,17 +201,29 @@ impl Session {
         let backend = &mut self.backend;
         let original = original.unwrap_or_else(|| Arc::new(BackendImage::of(backend)));
         let (origin, objects) = (backend.core.own_shard().map(|(name, _)| name), ObjectImages::take(backend));
-        on_reader::detach(backend);
-        let log = MovingLog::take(backend);
+        let (writes, log) = (MovingWrites::take(backend).map(Box::new), MovingLog::take(backend));
         let ((state, locks), reads) = (MovingState::take(backend), std::mem::take(&mut backend.consecutive_reads));
-        MovingSession { original, reads, origin, destination, state, objects, locks, log, participants: Vec::new() }
+        MovingSession {
+            original,
+            reads,
+            origin,
+            destination,
+            state,
+            objects,
+            locks,
+            log,
+            writes,
+            deadline: swap_deadline(backend, None),
+            participants: Vec::new(),
+        }
     }
 
     /// Continues a session in its copy or its original. An error must fail the transaction, or end the session if it is
     /// FATAL.
     pub fn arrive(&mut self, moving: MovingSession) -> Result<(), SqlError> {
-        let MovingSession { reads, origin, state, objects, locks, log, participants, original: _, destination: _ } =
-            moving;
+        let MovingSession { reads, origin, state, objects, locks, log, writes, deadline, participants, .. } = moving;
+        swap_deadline(&mut self.backend, deadline);
+        let adopted = writes.map(|writes| writes.adopt(&self.backend.core));
         if origin.is_some() {
             self.movement().policy.last_shard = origin;
         }
@@ -220,6 +237,7 @@ impl Session {
             locks.restore(backend)
         };
         state.restore(&mut self.backend, participants.collect(), restore_objects, restore_locks)?;
+        adopted.map_or(Ok(()), |adopted| adopted.restore(&mut self.backend))?;
         if let Some(log) = log {
             log.restore(&mut self.backend);
         }

@@ -1,4 +1,4 @@
-//! Statement execution on a coordinator. An admitted statement takes the same path as on the catalog shard.
+//! Statement execution in a copy of a session, mostly on a coordinator. An admitted statement takes the same path as on the catalog shard.
 //!
 //! A statement fails with a move request only if it has had no effect and its output has been discarded. One that may
 //! discover the need halfway, in a trigger or routine, therefore runs under a savepoint and holds its output back.
@@ -22,11 +22,12 @@ use cairn_sql_exec::settings::Settings;
 use cairn_sql_exec::transaction::handover::is_move_request;
 use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_exec::transaction::{control, replay, savepoint, table_locks};
+use cairn_sql_exec::worker::attempt::{self, OnWorker};
 use cairn_sql_types::{Datum, SqlError};
 use serde::{Deserialize, Serialize};
 
+use crate::local::Movement;
 use crate::local::moving::has_move_error;
-use crate::local::{Movement, reader};
 use crate::portal;
 use crate::state::{NamedObjects, SessionStateExt};
 
@@ -93,8 +94,11 @@ pub(crate) async fn run(
     statement: &StatementContext<'_>,
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
-    if let Some(number) = reader::number(&backend.core, backend.session_state.get()) {
-        return reader::run(backend, number, statement, client);
+    if backend.repeats_failures() {
+        attempt::admit(backend, statement)?;
+        let done = replay::run::<OnWorker>(backend, statement, client).await;
+        backend.consecutive_reads = backend.consecutive_reads.saturating_add(u32::from(done.is_ok()));
+        return done;
     }
     let StatementContext { prepared, params, options, .. } = *statement;
     admit(backend, prepared, params, options)?;

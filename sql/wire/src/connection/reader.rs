@@ -1,11 +1,13 @@
-//! The part of the message loop that moves a connection to a reader core and runs it there.
+//! The part of the message loop that moves a connection to a worker core and runs it there.
 //!
-//! A reader core sends output only between messages, and only under the leader lease. Otherwise the output returns to
+//! A worker sends output only between messages, and only under the leader lease or after a commit. Otherwise the output returns to
 //! the primary core with the connection.
 
+use super::lending::Lending;
 use super::{Action, Connection, ConnectionError, MovingConnection};
 use crate::buffer::FLUSH_BYTES;
 use crate::reader_core::Reader;
+use crate::stream::Stream;
 
 impl Connection {
     /// Returns whether the session moves to a reader core once it is outside a transaction.
@@ -18,8 +20,15 @@ impl Connection {
     /// waits for input instead. Returns `false` if the client has closed the connection.
     pub(super) async fn visit_reader_core(&mut self) -> Result<bool, ConnectionError> {
         if self.reader.is_none() {
-            let can_move = self.buffered.stream().can_detach() || self.buffered.stream().is_relayed();
-            self.reader = self.hosts.as_ref().filter(|_| can_move).and_then(|hosts| hosts.choose());
+            // The primary core relays an in-process stream, which costs as much as a read.
+            let is_inside = matches!(self.buffered.stream(), Stream::Inside(_));
+            let worker_use = self.session.worker_use();
+            if is_inside && !worker_use.includes_writes {
+                self.session.postpone_reader_visit();
+                return self.wait_for_bytes().await;
+            }
+            debug_assert!(self.lending == Lending::Never, "a client's thread cannot start a relay");
+            self.reader = self.hosts.as_ref().and_then(|hosts| hosts.choose(worker_use.is_required));
             self.stays_on_primary = self.reader.is_none();
         }
         if self.stays_on_primary || !self.session.prepare_reader_visit() {
@@ -30,6 +39,10 @@ impl Connection {
             // This yields, so the message loop decides again.
             self.buffered.stop_relay().await?;
             self.apply_keepalive();
+            return Ok(true);
+        }
+        if matches!(self.buffered.stream(), Stream::Inside(_)) {
+            self.buffered.make_detachable().await?;
             return Ok(true);
         }
         let moving = self.depart(None)?;
@@ -47,13 +60,12 @@ impl Connection {
         self.arrive(*moving)?;
         self.keepalive = self.session.keepalive();
         let moves_on = self.run_on_reader(reader).await;
-        reader.core.release_snapshot();
         self.leave_copy(moves_on)
     }
 
     /// Returns `true` if the session must move, and `false` if the client has closed the connection.
     async fn run_on_reader(&mut self, reader: &Reader) -> Result<bool, ConnectionError> {
-        while !self.needs_catalog() || !self.session.is_recalled() && reader.core.acquire_snapshot() {
+        while reader.core.refresh_catalog() || !self.needs_catalog() {
             let action = self.step()?;
             let (needs_input, is_flush) = (action.is_none(), matches!(action, Some(Action::Flush)));
             match action {
@@ -64,12 +76,11 @@ impl Connection {
                 Some(Action::HandOver | Action::Call(_) | Action::Long(_)) => self.interrupted = action,
                 Some(action) => self.perform(action).await?,
             }
-            reader.core.release_snapshot();
             if self.interrupted.is_some() {
                 break;
             }
             if needs_input || is_flush || self.buffered.output.len() >= FLUSH_BYTES {
-                if self.session.is_recalled() || !(reader.may_answer)() {
+                if !(self.session.proof().fresh || (reader.may_answer)()) {
                     self.interrupted = Some(Action::Flush);
                     break;
                 }

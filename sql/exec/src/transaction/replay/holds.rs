@@ -44,6 +44,11 @@ impl Holds {
         !self.open.borrow().is_empty()
     }
 
+    /// Returns whether `test` accepts the spaces of any hold.
+    pub(crate) fn cover(&self, test: impl Fn(&[SpaceId]) -> bool) -> bool {
+        self.open.borrow().iter().any(|hold| test(&hold.spaces))
+    }
+
     /// Ends a session's hold, if it has one.
     #[inline]
     pub(crate) fn end(&self, process: i32) {

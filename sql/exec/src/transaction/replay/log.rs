@@ -245,7 +245,7 @@ pub(super) fn begin_log(backend: &mut Backend) {
 
 /// Starts a client's statement. Returns whether it is logged. If so, the caller must end or cancel the entry.
 #[inline]
-pub fn begin_entry(backend: &mut Backend, statement: &StatementContext<'_>) -> bool {
+pub(super) fn begin_entry(backend: &mut Backend, statement: &StatementContext<'_>) -> bool {
     if matches!(backend.state, TransactionState::Idle) {
         // An autocommit read is not validated.
         if statement.options.alone && statement.prepared.needs() == Needs::Snapshot {
@@ -284,14 +284,6 @@ pub(super) fn end_execution(backend: &mut Backend) -> Vec<LoggedValue> {
     // A logged value must never return to its sequence.
     sequences.keep_allocations();
     sequences.values.end()
-}
-
-/// Ends a statement that has been undone, because another core will run it.
-pub fn cancel_entry(backend: &mut Backend) {
-    end_execution(backend);
-    if matches!(backend.state, TransactionState::Idle) {
-        backend.transaction.replay.forbid();
-    }
 }
 
 /// Appends a statement to the log, or drops the log. `values` come from [`end_execution`].

@@ -26,9 +26,10 @@ use cairn_sql_binder::utility::Utility;
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Conflict, Rerun, TxnError};
 
-use self::answer::{Answer, Output, Recorder};
+use self::answer::{Output, Recorder};
 pub(crate) use self::log::ReplayLog;
-pub use self::log::{begin_entry, cancel_entry, check_statement};
+use self::log::begin_entry;
+pub use self::log::check_statement;
 use self::log::{begin_execution, end_execution, forbid_because, survives_rewind};
 pub use self::moving::MovingLog;
 use self::repeat::Replays;
@@ -179,18 +180,6 @@ fn is_validated_by_commit(
         && !fails_validation(backend)
 }
 
-/// Logs a statement that has completed on a reader core. Its whole answer must follow `mark`.
-pub fn end_entry(
-    backend: &mut Backend,
-    statement: &StatementContext<'_>,
-    done: &Result<Completed, Failure>,
-    (client, mark): (&impl Client, usize),
-) {
-    let (mut answer, values) = (Answer::default(), end_execution(backend));
-    answer.append(client, mark);
-    log::append(backend, statement, done, (answer, values));
-}
-
 /// Prevents a replay of the running transaction, which is about to do something that cannot be undone.
 pub fn forbid(backend: &mut Backend) {
     forbid_because(backend, NoReplay::SideEffect);
@@ -198,7 +187,9 @@ pub fn forbid(backend: &mut Backend) {
 
 #[inline]
 fn can_replay(backend: &Backend) -> bool {
+    // A replay could not move in its middle, so a worker only logs, and leaves the conflict to the primary core.
     backend.transaction.replay.is_complete
+        && backend.core.worker.get().is_none()
         && backend.state.active_ref().is_some_and(|active| Rerun::is_possible(&active.txn))
         && !backend.audit.needs_outcome
 }

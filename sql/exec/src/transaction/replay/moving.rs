@@ -45,6 +45,9 @@ pub struct MovingLog {
     entries: Vec<(MovedStatement, Vec<Format>, Execution)>,
     sequences: EarlierValues,
     bytes: usize,
+    /// Only a transaction from a worker core moves with local locks.
+    #[serde(skip)]
+    has_explicit_locks: bool,
 }
 
 impl MovingLog {
@@ -80,7 +83,7 @@ impl MovingLog {
         mut pack: impl FnMut(&Backend, Logged) -> Option<MovedStatement>,
     ) -> Option<Self> {
         let log = &mut backend.transaction.replay;
-        debug_assert!(!(log.is_complete && log.has_explicit_locks), "a transaction with local locks does not move");
+        let has_explicit_locks = log.has_explicit_locks;
         let (entries, bytes) = (log.is_complete.then(|| std::mem::take(&mut log.entries)), log.bytes);
         // The session may return in another transaction, which must not find this one's log.
         log.end_transaction();
@@ -88,7 +91,7 @@ impl MovingLog {
             |Entry { statement, formats, execution }| Some((pack(backend, statement)?, formats.to_list(), execution));
         let entries = entries?.into_iter().map(pack_entry).collect::<Option<_>>()?;
         let sequences = std::mem::take(&mut backend.connection.sequences.get_mut().before_transaction);
-        Some(Self { entries, sequences, bytes })
+        Some(Self { entries, sequences, bytes, has_explicit_locks })
     }
 
     /// Gives the log to the backend in which its transaction continues.
@@ -104,7 +107,8 @@ impl MovingLog {
         backend.transaction.conflicts.set_moved(portable);
         let log = &mut backend.transaction.replay;
         if log.is_complete {
-            log.bytes = self.bytes;
+            (log.bytes, log.has_explicit_locks) = (self.bytes, self.has_explicit_locks);
+            log.writes = backend.state.active_ref().map_or(log.writes, |active| active.txn.write_mark());
             log.entries.extend(self.entries.into_iter().map(|(statement, formats, execution)| Entry {
                 statement: Logged::Moved(statement),
                 formats: Formats::from_list(formats),
