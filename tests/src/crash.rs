@@ -34,9 +34,14 @@ pub struct Coverage {
 
 /// Runs the cycles, and panics at the first violation.
 pub fn kill_and_recover() {
+    kill_and_recover_with(&[]);
+}
+
+/// The same for a server with further settings.
+pub fn kill_and_recover_with(settings: &[&str]) {
     let mut rng = StdRng::seed_from_u64(seed());
     let (began, cycles) = (Instant::now(), number("CAIRN_CRASHES", 3));
-    let mut server = Server::start(&bank::SMALL);
+    let mut server = Server::start(&[&bank::SMALL, settings].concat());
     let mut bank = Bank::open(&server);
     let mut coverage = Coverage::default();
     let mut start_time = Duration::from_millis(100);

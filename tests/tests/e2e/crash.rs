@@ -11,6 +11,11 @@ fn acknowledged_transactions_survive_sigkill() {
     kill_and_recover();
 }
 
+#[test]
+fn acknowledged_transactions_of_workers_survive_sigkill() {
+    cairn_tests::crash::kill_and_recover_with(&["instance.cores=5", "settings.cairn.parallel_writes=on"]);
+}
+
 /// Truncating synced WAL may lose acknowledged commits. The server must then recover a consistent prefix or refuse to
 /// start.
 #[test]

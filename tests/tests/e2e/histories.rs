@@ -30,6 +30,16 @@ fn serializable_histories_have_no_cycles() {
     check(&history).unwrap_or_else(|anomaly| panic!("{anomaly}"));
 }
 
+#[test]
+fn serializable_histories_on_eight_workers_have_no_cycles() {
+    let transactions = number("CAIRN_TRANSACTIONS", 500);
+    let server = Server::start(&["instance.durability=os", "instance.cores=9", "settings.cairn.parallel_writes=on"]);
+    let history = run(&server, "serializable", transactions, number("CAIRN_CLIENTS", 8), seed());
+    let committed = history.observed.len();
+    assert!(committed as u64 * 10 > transactions, "only {committed} of {transactions} committed");
+    check(&history).unwrap_or_else(|anomaly| panic!("{anomaly}"));
+}
+
 /// Needs the test build, which has the feature `policies`.
 #[test]
 fn histories_under_other_policies_have_no_cycles() {

@@ -117,6 +117,7 @@ mod operator_classes;
 mod oversized;
 mod owner_rule;
 mod parallel_workers;
+mod parallel_writes;
 mod partitions;
 mod past_access;
 mod pgbench;

@@ -36,6 +36,15 @@ fn answers_are_those_of_postgresql_memtx_extended() {
     compare_on_one_server("memtx", "extended", &part(0));
 }
 
+/// `CAIRN_ALL_PARTS` runs the whole corpus.
+#[test]
+fn answers_are_those_of_postgresql_on_a_worker_core() {
+    let server = Server::start(&["instance.cores=3", "settings.cairn.parallel_writes=on"]);
+    let is_whole = std::env::var_os("CAIRN_ALL_PARTS").is_some();
+    compare(|| server.connect(), "memtx", "auto", &if is_whole { files() } else { part(1) });
+    compare(|| server.connect(), "vinyl", "extended", &part(3));
+}
+
 #[test]
 fn answers_are_those_of_postgresql_without_fast_paths() {
     let server = Server::start(&["settings.cairn.fast_paths=off"]);
