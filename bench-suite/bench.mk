@@ -8,6 +8,7 @@ help::
 	@echo "  bench-quick, bench-full       run the main benchmarks and write an HTML report (minutes; hours)"
 	@echo "  bench-micro [BENCH=tree]      run the criterion benchmarks: $(MICRO_BENCHES)"
 	@echo "  bench-pgbench, bench-tpcc     compare transactions with PostgreSQL"
+	@echo "  bench-scaling [THREADS=16]    measure writes on 1, 2, 4, ... executing threads beside PostgreSQL"
 	@echo "  bench-app                     compare a web shop's statements with PostgreSQL"
 	@echo "  bench-forum, bench-parcels    compare applications with skewed data with PostgreSQL"
 	@echo "  bench-sysbench, bench-cold    run sysbench; the same on ten times more data than memory"
@@ -160,6 +161,15 @@ bench-index: bench-peers
 bench-pgbench: bench-build
 	CAIRN_BIN=$(CAIRN) $(SUITE) pgbench $(OPTIONS)
 
+# Doubles the executing threads up to THREADS. The clients need processors too, so the default is half of them.
+bench-scaling: THREADS ?= $(shell echo $$(( ($$(nproc) + 1) / 2 )))
+bench-scaling: bench-build
+	threads=1; subjects=postgres; while [ $$threads -le $(THREADS) ]; do \
+		subjects=$$subjects,memtx@$$threads; threads=$$((threads * 2)); done; \
+	CAIRN_BIN=$(CAIRN) $(SUITE) pgbench --subjects $$subjects --scripts tpcb-like,simple-update --modes prepared \
+		--clients $$((8 * $(THREADS))) --scale 64 --seconds 60 --count false $(OPTIONS)
+
+.PHONY: bench-scaling
 .PHONY: help bench-tools bench-build bench-program bench-micro bench-engines bench-engine bench-keyvalue bench-library bench-log
 .PHONY: bench-tpcc bench-app bench-everyday bench-tpch bench-baked bench-tpcds bench-clickbench bench-recovery
 .PHONY: workbench experiment paper bench-quick bench-full bench-peers bench-index bench-pgbench

@@ -15,6 +15,7 @@ use crate::error::{BenchError, output};
 use crate::hook::Hook;
 use crate::progress::Progress;
 use crate::run::{Metric, Run};
+use crate::server::threads::ThreadTimes;
 use crate::server::{self, Subject, Transport, subjects};
 use crate::{interleave, process};
 
@@ -77,12 +78,13 @@ pub fn measure(options: &Options, hook: &Hook, run: &mut Run, directory: &Path) 
 fn sample(subject: &Subject, options: &Options, script: &str, run: &mut Run) -> Result<(), BenchError> {
     let cpu = || process::usage_of_tree(subject.server.process()).cpu;
     let (threads, time) = (format!("--threads={}", options.clients), format!("--time={}", options.seconds));
-    let before = cpu();
+    let (before, thread_times) = (cpu(), ThreadTimes::begin(subject));
     let report = sysbench(subject, options, &[&threads, &time, script, "run"])?;
     let micros = cpu().saturating_sub(before).as_secs_f64() * 1e6;
     let (count, rate) = transactions(&report).ok_or_else(|| BenchError::parse("the transaction rate", &report))?;
     let case = [("script".to_owned(), script.to_owned())];
     run.add(&case, &subject.name, &Metric::higher("tps"), rate);
+    thread_times.into_iter().for_each(|times| times.end(&case, run));
     run.add(&case, &subject.name, &Metric::lower("server CPU us"), micros / count);
     let (retries, _) = counter(&report, "ignored errors:").ok_or_else(|| BenchError::parse("the retries", &report))?;
     run.add(&case, &subject.name, &Metric::lower("retries"), retries / count);

@@ -34,6 +34,7 @@ use crate::interleave;
 use crate::process::{self, Usage};
 use crate::progress::Progress;
 use crate::run::{Metric, Run, case_text};
+use crate::server::threads::ThreadTimes;
 use crate::server::{Subject, Transport, subjects};
 use invariants::Invariant;
 
@@ -67,7 +68,9 @@ impl Case {
     fn arguments(self, scale: u32, directory: &Path) -> Result<Vec<String>, BenchError> {
         let clients = self.clients.to_string();
         let mut arguments = self.script.arguments(scale, directory)?;
-        arguments.extend(["-n", "-M", self.mode.name(), "-c", &clients, "-j", "1"].map(str::to_owned));
+        // The client takes at most half of the processors.
+        let jobs = std::thread::available_parallelism().map_or(1, |count| count.get().div_ceil(2)).to_string();
+        arguments.extend(["-n", "-M", self.mode.name(), "-c", &clients, "-j", &jobs].map(str::to_owned));
         Ok(arguments)
     }
 }
@@ -91,7 +94,12 @@ pub fn measure(options: &Options, hook: &Hook, run: &mut Run, directory: &Path) 
                     let subject = &subjects[place];
                     if tables::runs(subject, *case) {
                         let _paused = subjects::pause_others(subject, &subjects)?;
-                        run.undisturbed(|run| one(options, *case, subject, round, run, directory))?;
+                        run.undisturbed(|run| {
+                            let times = ThreadTimes::begin(subject);
+                            one(options, *case, subject, round, run, directory)?;
+                            times.into_iter().for_each(|times| times.end(&case.key(), run));
+                            Ok(())
+                        })?;
                     }
                 }
                 progress.end();

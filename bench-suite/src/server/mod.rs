@@ -17,6 +17,7 @@ pub mod resp;
 mod sharded;
 pub mod subjects;
 mod tarantool;
+pub(crate) mod threads;
 
 pub use cairn::{Cairn, Launch, binary};
 pub use cluster::Cluster;

@@ -54,7 +54,7 @@ pub fn start(names: &[String], run: &mut Run, directory: &Path) -> Result<Vec<Su
     for name in names {
         let level = LEVELS.iter().find(|(suffix, _)| name.ends_with(suffix));
         let base = level.map_or(name.as_str(), |(suffix, _)| name.trim_end_matches(suffix));
-        let system = base.split_once([':', '+']).map_or(base, |(system, _)| system);
+        let system = base.split_once([':', '+', '@']).map_or(base, |(system, _)| system);
         let known = servers.iter().find(|(known, _)| *known == base).map(|(_, server)| server.clone());
         let shared = known.is_some();
         let server = match known.map_or_else(|| start_one(base, directory), Ok) {
@@ -97,13 +97,20 @@ pub fn pause_others(measured: &Subject, subjects: &[Subject]) -> Result<PauseGua
     PauseGuard::new(Some(measured.server.process()), subjects.iter().map(|subject| subject.server.process()))
 }
 
-/// Starts a server by name: `postgres`, a Cairn engine, `memtx/2` for tables sharded over two replica sets, or
-/// `memtx+no-wait` for a concurrency control policy.
+/// Starts a server by name: `postgres`, a Cairn engine, `memtx/2` for tables sharded over two replica sets, `memtx@8`
+/// for eight executing threads, or `memtx+no-wait` for a concurrency control policy.
 fn start_one(name: &str, directory: &Path) -> Result<Rc<dyn SqlServer>, BenchError> {
     let place = directory.join(name);
     std::fs::create_dir_all(&place).map_err(BenchError::io("create", &place))?;
     if let Some((system, mebibytes)) = name.split_once(':') {
         return start_with_cache(system, mebibytes, &place);
+    }
+    if let Some((engine, threads)) = name.split_once('@') {
+        let threads: u32 = threads.parse().map_err(|_| BenchError::parse("a number of threads", name))?;
+        // Beside several workers, the primary core only commits.
+        let cores = format!("instance.cores={}", if threads > 1 { threads + 1 } else { 1 });
+        let settings = [&cores, "settings.cairn.parallel_writes=on", "instance.pg.busy_poll=0"];
+        return Ok(Rc::new(Launch::new(&binary()?, &place)?.engine(engine).settings(&settings).start()?));
     }
     if let Some((engine, policy)) = name.split_once('+') {
         // Reads on other cores would take no locks.

@@ -45,6 +45,7 @@ use crate::process;
 use crate::progress::Progress;
 use crate::run::{Metric, Run};
 use crate::server::prepared::AbortCause;
+use crate::server::threads::ThreadTimes;
 use crate::server::{Subject, subjects};
 use crate::stats;
 pub use check::CONDITIONS;
@@ -135,7 +136,9 @@ pub fn measure(options: &Options, hook: &Hook, run: &mut Run, directory: &Path) 
                     let seed = options.seed + 1 + round as u64;
                     let _paused = subjects::pause_others(subject, &subjects)?;
                     run.undisturbed(|run| {
+                        let times = ThreadTimes::begin(subject);
                         let figures = one(subject, size, clients, Duration::from_secs(options.seconds), seed)?;
+                        times.into_iter().for_each(|times| times.end(&case, run));
                         figures.iter().for_each(|(metric, value)| run.add(&case, &subject.name, metric, *value));
                         Ok(())
                     })?;
