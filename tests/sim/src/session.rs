@@ -215,7 +215,7 @@ impl<'w> Tx<'w> {
         self.with(work)
     }
 
-    fn note_snapshot(&self) {
+    pub(crate) fn note_snapshot(&self) {
         let at = self.snapshot();
         if at != Timestamp::ZERO {
             self.world.snapshots.borrow_mut().insert(self.number, at);

@@ -139,6 +139,8 @@ impl Tx<'_> {
             return Some(world.with_core(Some(visit), false, |worker| worker.commit(txn)));
         }
         if let Some(request) = world.with_core(Some(visit), false, |worker| Worker::request_commit(worker, txn)) {
+            // The request has validated the reads and taken a newer snapshot.
+            self.forget();
             world.turn().await;
             let mut batch = [request];
             world.with_shard(|owner| Owner::commit_all(owner, &mut batch, |request| Some(request)));
@@ -150,6 +152,7 @@ impl Tx<'_> {
             }
             self.txn = Some(txn);
         }
+        self.note_snapshot();
         self.move_to_owner().await;
         None
     }
