@@ -131,7 +131,7 @@ pub(crate) fn snapshot_includes_commits_of_a_shard_whose_clock_is_ahead() {
     scenario(|run, client| {
         // This keeps every later snapshot readable, also a stale one.
         let core = run.leader_of(COORDINATOR).and_then(|node| node.core()).expect("a leader");
-        let _pin = core.shared_clock().pin();
+        let _pin = core.with_shard(|shard| cairn_txn::Parts::clock(shard)).pin();
         let mut other = Session::open(run, COORDINATOR);
         other.ok(run, BEGIN);
         advance_a(run, MINUTE_AHEAD);
