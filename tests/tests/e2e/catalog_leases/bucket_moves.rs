@@ -38,7 +38,7 @@ fn status_names_the_remedy_for_a_full_and_for_an_expelled_destination() {
     cluster.add_hot();
     let mut admin = cluster.connect(0);
     admin.ok(SCHEMA);
-    admin.ok("alter table account add note text default repeat('x', 3000)");
+    admin.ok("alter table account add note text default repeat('x', 2000)");
     admin.ok(FILL);
     let mut destination = cluster.another(1);
     for (key, value) in [("tier", "hot"), ("wal.device", "portable"), ("wal.segment_bytes", "1M")] {
