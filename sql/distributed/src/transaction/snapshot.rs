@@ -401,10 +401,7 @@ async fn choose_block_time(backend: &Backend) -> Result<SnapshotTime, SqlError> 
             gate.until_open(database).await;
         }
         let sets = sets_in_use(&backend.core, &backend.catalog());
-        let mut time = SnapshotTime::choose(core, &sets, Scope::Block).await?;
-        if gate.is_some() {
-            time.pin = Arc::new(core.shared_clock().pin_read_only(time.at));
-        }
+        let time = SnapshotTime::choose(core, &sets, Scope::Block).await?;
         // The rebalancer may have added a replica set during the round.
         if sets == sets_in_use(&backend.core, &backend.catalog()) && gate.is_none_or(|gate| gate.is_open(database)) {
             return Ok(time);
