@@ -18,6 +18,7 @@ use cairn_txn::{ReadLog, ReadView};
 
 use crate::backend::Backend;
 use crate::client::Client;
+use crate::client_ref::ClientRef;
 use crate::command_name::command_name;
 use crate::core::activity;
 use crate::execute::driver::{Run, Started};
@@ -101,7 +102,7 @@ pub async fn run_query(
         let mut started = Started::new(&statement, plan, can_escalate, demand, client);
         return continue_query(backend, &statement, &mut started, client).await;
     }
-    Box::pin(run_on_analytics(backend, &statement, client)).await
+    run_on_analytics_boxed(backend, &statement, ClientRef::new(client)).await
 }
 
 /// Chooses the executor for a query of which a routine may want only some rows.
@@ -126,13 +127,22 @@ pub(crate) async fn continue_query(
     client: &mut impl Client,
 ) -> Result<Completed, Failure> {
     if started.send(backend, statement, InputRows::default(), client).await?.is_none() {
-        return Box::pin(run_on_analytics(backend, statement, client)).await;
+        return run_on_analytics_boxed(backend, statement, ClientRef::new(client)).await;
     }
     if !started.output.pending.rows.is_empty() {
         return Ok(Completed::Suspended(std::mem::take(&mut started.output.pending)));
     }
     backend.flush_if_full(statement.deadline, client).await?;
     Ok(Completed::rows("SELECT", started.output.sent))
+}
+
+#[inline(never)]
+fn run_on_analytics_boxed<'a>(
+    backend: &'a mut Backend,
+    statement: &'a StatementContext<'_>,
+    mut client: ClientRef<'a>,
+) -> BoxFuture<'a, Result<Completed, Failure>> {
+    Box::pin(async move { run_on_analytics(backend, statement, &mut client).await })
 }
 
 async fn run_on_analytics(
