@@ -96,6 +96,7 @@ const SESSIONS: &[(&str, Rule)] = &[
     ("sql/distributed/src/participant/databases.rs", SHARD),
     ("sql/distributed/src/participant/local.rs", SHARD),
     ("sql/distributed/src/query/counters.rs", OWN_TABLES),
+    ("sql/distributed/src/query/memory.rs", OWN_TABLES),
     ("sql/distributed/src/query/sizes.rs", OWN_TABLES),
     ("sql/distributed/src/schema/bucket_move.rs", Probed(shards)),
     ("sql/distributed/src/schema/provision.rs", SHARD),
@@ -104,6 +105,8 @@ const SESSIONS: &[(&str, Rule)] = &[
     ("sql/distributed/src/transaction/clock_round.rs", OWN_TABLES),
     ("sql/distributed/src/transaction/history_limits.rs", OWN_TABLES),
     ("sql/distributed/src/transaction/recovery.rs", SHARD),
+    ("sql/session/src/cold_tier/mod.rs", Exempt("its restricted session belongs to the table's owner")),
+    ("sql/session/src/cold_tier/shards.rs", OWN_TABLES),
     ("sql/session/src/expiry.rs", Probed(expiry)),
     ("sql/session/src/session.rs", CLIENT),
 ];
