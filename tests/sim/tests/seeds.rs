@@ -103,7 +103,8 @@ mod policies {
         let hash = |plan: Plan| run(&plan).unwrap_or_else(|failure| panic!("{failure}")).hash;
         for name in cairn_txn::policy::names() {
             // A policy turns workers off, so these are seeds without any.
-            let is_same = (0..20).step_by(2).all(|seed| hash(Plan::of(seed)) == hash(with_policy(name, Plan::of(seed))));
+            let is_same =
+                (0..20).step_by(2).all(|seed| hash(Plan::of(seed)) == hash(with_policy(name, Plan::of(seed))));
             assert_eq!(is_same, name == "default", "{name}");
         }
     }
