@@ -77,7 +77,7 @@ fn indexes_and_settings_report_that_search_is_exact() {
 
 #[test]
 fn a_large_table_is_searched_in_columns_and_exactly() {
-    const ROWS: i64 = 12_000;
+    const ROWS: i64 = 36_000;
     const DIMENSIONS: i64 = 19;
     let rng = &mut StdRng::seed_from_u64(seed());
     let server = Server::start(&[]);
