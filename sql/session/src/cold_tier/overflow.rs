@@ -16,6 +16,8 @@ const TABLES_PERCENT_MAX: u64 = 60;
 /// A table below this part of the limit moves only when no larger one can, and one below the next part never does.
 const LARGE_PART: u64 = 100;
 const SMALL_PART: u64 = 10_000;
+/// A table with at most one recent use for this many bytes moves before the growing ones.
+const IDLE_BYTES_PER_USE: f64 = (256 << 10) as f64;
 /// How long writers wait for the memory of moved tables and old versions, before more tables move.
 const RELEASE_WAIT: Duration = Duration::from_secs(10);
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
@@ -101,7 +103,8 @@ impl Overflow {
         self.is_stuck = tables.is_empty();
         let is_growing = |usage: &Usage| usage.growth >= (limit / LARGE_PART) as f64;
         let fastest = tables.iter().filter(|(_, usage)| are_waiting && is_growing(usage));
-        let order = |usage: &Usage| (usage.bytes < limit / LARGE_PART, is_growing(usage));
+        let is_idle = |usage: &Usage| !is_growing(usage) && usage.uses * IDLE_BYTES_PER_USE <= usage.bytes as f64;
+        let order = |usage: &Usage| (usage.bytes < limit / LARGE_PART, !is_idle(usage));
         let uses_per_byte = |usage: &Usage| (usage.uses + 1.0) / usage.bytes as f64;
         let chosen = fastest.max_by(|(_, a), (_, b)| a.growth.total_cmp(&b.growth)).or_else(|| {
             tables
