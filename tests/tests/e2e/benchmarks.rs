@@ -90,7 +90,15 @@ fn is_number(cell: &&str) -> bool {
 fn scale_compares_shards_with_a_plain_node() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let (layout, settings) = (scale::Layout::Cores, vec!["instance.wal.segment_bytes=4M".to_owned()]);
-    let options = scale::Options { cairn: None, shards: vec![2], layout, rounds: 1, settings, workload: transfers() };
+    let options = scale::Options {
+        cairn: None,
+        shards: vec![2],
+        layout,
+        rounds: 1,
+        load_all: false,
+        settings,
+        workload: transfers(),
+    };
     let table = scale::measure(&options, directory.path()).expect("the benchmark runs and the balances add up");
     let rows = cells(&table);
     let labels: Vec<_> = rows.iter().map(|row| (row[0], row[1])).collect();
@@ -99,6 +107,24 @@ fn scale_compares_shards_with_a_plain_node() {
     assert_eq!((rows[0][2], rows[0][5]), ("1.00", "1.00"), "{table}");
     assert!(rows.iter().all(|row| row[2..6].iter().all(is_number)), "{table}");
     assert!(rows[2..].iter().all(|row| row[6..].iter().all(is_number)), "{table}");
+}
+
+#[test]
+fn scale_with_clients_on_all_shards_compares_them_with_separate_databases() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let (layout, settings) = (scale::Layout::Cores, vec!["instance.wal.segment_bytes=4M".to_owned()]);
+    let options = scale::Options {
+        cairn: None,
+        shards: vec![2],
+        layout,
+        rounds: 1,
+        load_all: true,
+        settings,
+        workload: transfers(),
+    };
+    let table = scale::measure(&options, directory.path()).expect("the benchmark runs and the balances add up");
+    let rows = cells(&table);
+    assert_eq!((rows.len(), rows[1][1], rows[1][2]), (4, "separate databases", "2.00"), "{table}");
 }
 
 #[test]

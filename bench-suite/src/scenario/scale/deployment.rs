@@ -26,9 +26,10 @@ pub enum Layout {
     ReplicatedMachines,
 }
 
-/// One sharded database, or several separate ones. Only the first shard or database gets clients.
+/// One sharded database, or several separate ones.
 pub(super) struct Deployment {
-    pub(super) shards: Shards,
+    /// Those that get clients.
+    pub(super) databases: Vec<Shards>,
     /// In a sharded database, the first has the catalog shard.
     pub(super) servers: Vec<Cairn>,
     /// The instances that have joined their replica sets.
@@ -47,7 +48,8 @@ impl Deployment {
             }
         };
         let servers: Vec<Cairn> = (0..count).map(start).collect::<Result<_, _>>()?;
-        Ok(Self { shards: Shards::unsharded(Address::of(&servers[0])), servers, replicas })
+        let loaded = servers.iter().take(if options.load_all { servers.len() } else { 1 });
+        Ok(Self { databases: loaded.map(|server| Shards::unsharded(Address::of(server))).collect(), servers, replicas })
     }
 
     pub(super) fn sharded(cairn: &Path, options: &Options, count: u32, directory: &Path) -> Result<Self, BenchError> {
@@ -80,11 +82,15 @@ impl Deployment {
             }
         };
         let database = Address::of(&server);
-        let mut loaded =
-            if options.layout == Layout::Cores { vec![database.clone()] } else { database.leaders(tier)? };
-        loaded.truncate(1);
+        let mut loaded = match options.layout {
+            Layout::Cores => vec![database.clone(); count as usize],
+            _ => database.leaders(tier)?,
+        };
+        if !options.load_all {
+            loaded.truncate(1);
+        }
         Ok(Self {
-            shards: Shards { database, tier: Some(tier.to_owned()), count, loaded },
+            databases: vec![Shards { database, tier: Some(tier.to_owned()), count, loaded }],
             servers: vec![server],
             replicas,
         })

@@ -4,6 +4,9 @@
 //! transaction is the CPU time of all instances. Equal machines with a load of their own each would share that cost, so
 //! N of them reach N divided by the cost, in units of one plain node. This *projection* omits the network's latency, and
 //! counts idle instances as work. The control is N separate databases, which must project N.
+//!
+//! The other shards then get only the transactions that leave the first, and sync almost each alone. On real machines
+//! those would join the groups of their own clients. `--load-all` includes that, at the price of crowded processors.
 
 mod address;
 pub mod cluster;
@@ -18,7 +21,7 @@ use clap::{Args, value_parser};
 use self::deployment::Deployment;
 pub use self::deployment::Layout;
 use self::sample::{HEADER, Sample};
-use self::workload::{Bank, Placement};
+use self::workload::{Bank, Placement, Shards};
 use crate::error::BenchError;
 use crate::server::binary;
 
@@ -36,6 +39,9 @@ pub struct Options {
     /// Number of rounds. Each takes one sample of every row.
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u32).range(1..))]
     pub rounds: u32,
+    /// Give every shard and every separate database its clients. The separate databases are then the unit.
+    #[arg(long)]
+    pub load_all: bool,
     /// A setting of every server.
     #[arg(long = "setting", value_name = "KEY=VALUE")]
     pub settings: Vec<String>,
@@ -81,8 +87,12 @@ impl Workload {
 pub fn measure(options: &Options, directory: &Path) -> Result<String, BenchError> {
     let cairn = options.cairn.clone().map_or_else(binary, Ok)?;
     let load = |deployment: Deployment| {
-        Bank::create_schema(&deployment.shards.database)?;
-        Bank::load(&options.workload, deployment.shards.clone(), directory).map(|bank| (deployment, bank))
+        let load_one = |(number, shards): (usize, &Shards)| {
+            Bank::create_schema(&shards.database)?;
+            Bank::load(&options.workload, shards.clone(), &directory.join(format!("script{number}")))
+        };
+        let banks: Result<Vec<Bank<'_>>, BenchError> = deployment.databases.iter().enumerate().map(load_one).collect();
+        banks.map(|banks| (deployment, banks))
     };
     let (plain, mut plain_bank) = load(Deployment::separate(&cairn, options, 1, &directory.join("plain"))?)?;
     let mut table = vec![HEADER.map(str::to_owned).to_vec()];
@@ -101,11 +111,9 @@ pub fn measure(options: &Options, directory: &Path) -> Result<String, BenchError
                 sum.add(Sample::take(&sharded, &mut bank, *placement)?);
             }
         }
-        table.extend([
-            baseline.cells(1, "plain node", &baseline),
-            control.cells(shards, "separate databases", &baseline),
-        ]);
-        table.extend(samples.iter().map(|(placement, sum)| sum.cells(shards, &placement.to_string(), &baseline)));
+        let unit: &Sample = if options.load_all { &control } else { &baseline };
+        table.extend([baseline.cells(1, "plain node", unit), control.cells(shards, "separate databases", unit)]);
+        table.extend(samples.iter().map(|(placement, sum)| sum.cells(shards, &placement.to_string(), unit)));
     }
     Ok(markdown(&table))
 }

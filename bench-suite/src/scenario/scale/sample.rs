@@ -24,14 +24,23 @@ pub(super) struct Sample {
 }
 
 impl Sample {
-    pub(super) fn take(deployment: &Deployment, bank: &mut Bank<'_>, placement: Placement) -> Result<Self, BenchError> {
+    pub(super) fn take(
+        deployment: &Deployment,
+        banks: &mut [Bank<'_>],
+        placement: Placement,
+    ) -> Result<Self, BenchError> {
         let counters_before: Vec<f64> = counters(deployment)?;
         let cpu_before: Vec<_> = deployment.instances().map(|server| thread_cpu(server.process())).collect();
-        let rate: Rate = bank.run_unchecked(placement)?;
+        let rates = std::thread::scope(|scope| {
+            let runs = Vec::from_iter(banks.iter_mut().map(|bank| scope.spawn(move || bank.run_unchecked(placement))));
+            runs.into_iter().map(|run| run.join().expect("a database's thread")).collect::<Result<Vec<Rate>, _>>()
+        })?;
+        let transactions: u64 = rates.iter().map(|rate| rate.transactions).sum();
+        let rate = Rate { transactions, seconds: rates.iter().map(|rate| rate.seconds).fold(0.0, f64::max) };
         let instances = deployment.instances().zip(&cpu_before);
         let cpu: Duration = instances.flat_map(|(server, before)| thread_cpu_since(server.process(), before)).sum();
         let counters = counters(deployment)?.iter().zip(counters_before).map(|(now, before)| now - before).collect();
-        bank.check_balances()?;
+        banks.iter().try_for_each(Bank::check_balances)?;
         Ok(Self { rate, cpu, counters })
     }
 
@@ -67,7 +76,7 @@ impl Sample {
 
 /// Returns the sums over all shards, or nothing for unsharded databases.
 fn counters(deployment: &Deployment) -> Result<Vec<f64>, BenchError> {
-    if deployment.shards.tier.is_none() {
+    if deployment.databases[0].tier.is_none() {
         return Ok(Vec::new());
     }
     let row = query(&deployment.servers[0], COUNTERS)?;

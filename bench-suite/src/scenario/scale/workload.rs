@@ -116,6 +116,7 @@ impl<'a> Bank<'a> {
         let last = customers.iter().max().unwrap_or(&0);
         let rows = format!("SELECT c, id, 0 FROM generate_series(0, {last}) c, generate_series(1, 2) id");
         database.query(&format!("INSERT INTO account {rows}"))?;
+        std::fs::create_dir_all(directory).map_err(BenchError::io("create", directory))?;
         let mut bank = Self { workload, shards, directory: directory.to_owned(), customers, committed: 0 };
         bank.run_for(Placement::LOCAL, WARM_UP_SECONDS)?;
         Ok(bank)
