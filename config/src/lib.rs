@@ -45,6 +45,8 @@ pub use config::{
     TraceFormat, Validation, default_yaml,
 };
 #[doc(hidden)]
+pub use engine_options::EngineOption;
+#[doc(hidden)]
 pub use environment::is_unknown_variable;
 pub use keys::{REPLICATION_FACTOR_MAX, WEIGHT_MAX, name as checked_name, with_default_host};
 pub use ldap::{Ldap, LdapServer};

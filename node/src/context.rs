@@ -188,8 +188,8 @@ impl LocalNode for Context {
         self.analytics.accept(worker, Box::new(connection));
     }
 
-    fn shard_routes(&self) -> Option<Arc<cairn_cluster::hosted::ShardRoutes>> {
-        Some(self.resources.shard_routes())
+    fn hosted_routes(&self) -> Option<Arc<cairn_cluster::hosted::HostedRoutes>> {
+        Some(self.resources.hosted_routes())
     }
 
     fn serve_plugins(&self, link: Box<dyn PeerConnection>) {

@@ -8,7 +8,7 @@ use cairn_baked::BakedFile;
 use cairn_base::EngineCode;
 use cairn_base::seam::{Disk, RealDisk, SystemClock};
 use cairn_cluster::{BoxError, LocalStorage};
-use cairn_config::Config;
+use cairn_config::{Config, EngineOption};
 use cairn_engine_api::{Engine, EngineError, EngineSettings, Persisted};
 use cairn_memtx::{MEMTX_CODE, Memtx, MemtxConfig};
 use cairn_sql_session::has_allocated_spaces;
@@ -100,6 +100,8 @@ impl EngineLocation<'_> {
 #[derive(Clone, Debug)]
 pub struct Engines {
     config: Config,
+    /// A nested node has those of its host.
+    pub(crate) options: Vec<EngineOption>,
     registrations: Vec<Registration>,
     pub(crate) is_embedded: bool,
     pub(crate) progress: Progress,
@@ -113,6 +115,7 @@ impl Engines {
         let registrations = BUILT_IN.iter().chain(&options.engines).copied().collect();
         Self {
             config: options.config.clone(),
+            options: options.config.engine_options(),
             registrations,
             is_embedded: options.is_standalone,
             progress: options.progress,
@@ -137,7 +140,7 @@ impl Engines {
             }
         }
         let names = self.engine_names();
-        if let Some(option) = self.config.engine_options().iter().find(|option| !names.contains(&&*option.engine)) {
+        if let Some(option) = self.options.iter().find(|option| !names.contains(&&*option.engine)) {
             return Err(Error::Config(format!(
                 "instance.engine_options: unknown engine \"{}\" (available: {})",
                 option.engine,
@@ -178,9 +181,8 @@ impl Engines {
         Ok(engines)
     }
 
-    /// Reads the server's configuration, because that of a shard has no settings.
     fn settings_of(&self, engine: &str) -> Result<EngineSettings, EngineError> {
-        let own = self.config.engine_options().into_iter().filter(|option| option.engine == engine);
+        let own = self.options.iter().filter(|option| option.engine == engine).cloned();
         let (cache, options) = own.map(|option| (option.name, option.value)).partition(|own| own.0 == CACHE_BYTES);
         Ok(EngineSettings::new(EngineSettings::new(None, cache).size(CACHE_BYTES)?, options))
     }

@@ -1,16 +1,14 @@
-//! An instance: one shard with its engines, its log and its background tasks. A node has one for the database, and one
-//! more for each per-core [shard](crate::shards). Only the database's log can be replicated.
+//! An instance: the shard of a node, with its engines, its log and its background tasks.
 
-use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cairn_cluster::{AccessControl, Endpoint, Packet, RemoteSets, Replica, ReplicaParts, RestartNeeded, SharedLease};
+use cairn_cluster::{AccessControl, Packet, RemoteSets, Replica, ReplicaParts, RestartNeeded, SharedLease};
 use cairn_config::{Config, Durability};
 use cairn_plugin_host::{Agent, Plugins};
 use cairn_sql_session::{CumulativeStatistics, InstanceOverview, LocalFuture, ReplicaSetOverview};
-use cairn_sql_wire::{CancelRegistry, ListenerContext, ResponseSignal};
+use cairn_sql_wire::{CancelRegistry, ListenerContext};
 use cairn_storage::Log;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinSet, spawn_local};
@@ -23,11 +21,12 @@ use crate::engines::Engines;
 use crate::location::{Location, RemovalWatch};
 use crate::maintenance::{LocalShard, Maintenance, ReplicatedShard, ShardOwner};
 use crate::metrics::WriteTimer;
+use crate::nested::NestedNodes;
 use crate::readers::Readers;
 use crate::recovery::{self, Replayed, Reports};
 use crate::resources::Resources;
 use crate::services::Request;
-use crate::shards::{self, Call, Planned, Shards};
+use crate::shards::{self, Planned, Shards};
 use crate::{Clients, Error, MemberName, busy_poll, log_driver, settings};
 
 /// Threads that perform blocking reads for the primary core.
@@ -58,7 +57,7 @@ pub(crate) struct Inputs {
     /// Incoming Raft messages of a cluster member.
     packets: Option<mpsc::Receiver<Packet>>,
     /// Lets a local log delay commits without spinning.
-    pub(crate) commit_timer: Option<CommitTimer>,
+    commit_timer: Option<CommitTimer>,
     /// The supervisor of a cluster member.
     pub(crate) supervisor: Option<LocalFuture<Result<RestartNeeded, cairn_cluster::Error>>>,
 }
@@ -100,7 +99,7 @@ impl Instance {
             backups: Backups::new(&config, location, engines, storage.engines.clone(), shards.clone()),
             shards,
             unreplicated_tier: match replayed {
-                Replayed::Replicated(_) => crate::hosted_shards::unreplicated_tier(location.path())?,
+                Replayed::Replicated(_) => crate::hosted_members::unreplicated_tier(location.path())?,
                 Replayed::Local(..) => None,
             },
             cancels,
@@ -175,7 +174,7 @@ impl Instance {
     pub(crate) async fn start_serving(
         &self,
         planned: Planned,
-        engines: &Engines,
+        (engines, nodes): (&Engines, &NestedNodes),
         tasks: &mut JoinSet<()>,
     ) -> Result<(Clients, LocalFuture<Error>), Error> {
         let context = &self.context;
@@ -191,7 +190,7 @@ impl Instance {
             }
         };
         let cores = context.start_cores()?;
-        let shard_failure = planned.start(context, engines, (&primary.core, &cores)).await?;
+        let shard_failure = planned.start(nodes, &primary.core).await?;
         let lease = Arc::new(SharedLease::unlimited());
         let (hosts, caller_cores) = context.attach_cores(primary, &cores, lease, engines.is_embedded)?;
         let reception = ListenerContext { hosts, ..self.polling_reception(primary, tasks)? };
@@ -203,17 +202,19 @@ impl Instance {
         Ok((Clients::local(endpoint, caller_cores, context), shard_failure))
     }
 
-    /// Creates the endpoint through which the database reaches a per-core shard. Also returns the signal that keeps the
-    /// shard's core polling.
-    pub(crate) fn shard_endpoint(
+    /// Like [`Self::start_serving`], for a shard of a standalone server. Its only clients are that server's coordinators.
+    pub(crate) fn start_serving_host(
         &self,
         primary: &Primary,
+        inputs: &mut Inputs,
         tasks: &mut JoinSet<()>,
-    ) -> Result<(Rc<Endpoint>, Rc<ResponseSignal>), Error> {
+    ) -> Result<Clients, Error> {
+        // Each shard sees only its share of the commits, so without a delay their groups are small and their syncs many.
+        let timer = CommitTimer::new().map_err(|error| Error::io("cannot create the commit timer", error))?;
+        inputs.commit_timer = Some(timer);
         self.context.start_sql_tasks(primary)?;
-        let reception = self.polling_reception(primary, tasks)?;
-        let attention = reception.attention.clone();
-        Ok((self.context.participant_endpoint(reception), attention))
+        let endpoint = self.context.participant_endpoint(self.polling_reception(primary, tasks)?);
+        Ok(Clients::local(endpoint, None, &self.context))
     }
 
     /// Returns the protocol settings of a local instance, and starts busy polling for its sessions.
@@ -301,8 +302,8 @@ impl Instance {
         if config.memory { Ok(()) } else { self.maintenance.checkpoint().await }
     }
 
-    /// Stops the per-core shards after the database has stopped, and removes those that are no longer needed.
-    pub(crate) async fn stop_shards(&self, directory: &Path) -> Result<(), Error> {
+    /// Stops the nested nodes after the database has stopped, and removes the shards that are no longer needed.
+    pub(crate) async fn stop_nested(&self, nodes: &NestedNodes) -> Result<(), Error> {
         let Context { config, cancels, shards, .. } = &*self.context;
         let spare = match self.local_primary() {
             Some(primary) if cancels.is_empty() && !config.memory => shards.spare(&primary.core),
@@ -312,9 +313,13 @@ impl Instance {
             // Rebalancing runs in the background. Its last move must be durable before a shard is removed.
             self.maintenance.checkpoint().await?;
         }
-        shards.call_all(Call::Stop).await?;
+        match nodes.stop().await {
+            // Its replica set has the member's commits.
+            Err(error) if self.replica().is_some() => tracing::error!(%error, "cannot stop a hosted member cleanly"),
+            stopped => stopped?,
+        }
         for number in spare {
-            if let Err(error) = shards::remove(directory, number) {
+            if let Err(error) = shards::remove(&nodes.directory, number) {
                 tracing::warn!(number, %error, "cannot remove an empty shard");
             }
         }

@@ -19,7 +19,7 @@
 //! ```text
 //!   primary core (one tokio runtime)             other threads
 //!   --------------------------------             -------------
-//!   one task per connection                      reader cores, which may also own shards
+//!   one task per connection                      worker cores; nested nodes for shards and arbiters
 //!   log driver                  <-- eventfd --   WAL device (or the kernel's io_uring)
 //!   applier reports             <-- channel --   one applier per engine
 //!   maintenance                 <-- ticks ----   ticker
@@ -43,7 +43,7 @@
 //! 2. Startup and shutdown: `lifecycle`, `location`, `instance`, `recovery`, `context`, `resources`.
 //! 3. Background work: `log_driver`, `commit_timer`, `applier`, `maintenance`, `checkpoint`, `readers`, `services`,
 //!    `metrics`, `sql_tasks`.
-//! 4. More cores: `cores`, `reader_cores`, `load_monitor`, `busy_poll`, `shards`, `shard`, `hosted_shards`.
+//! 4. More cores: `cores`, `reader_cores`, `load_monitor`, `busy_poll`, `nested`, `shards`, `shard`, `hosted_members`.
 //! 5. Configuration of the layers: `engines`, `settings`, `reception`, `tiers`, `machine`.
 
 mod admin_socket;
@@ -65,7 +65,7 @@ mod engine_trace;
 mod engines;
 mod error;
 mod handle;
-mod hosted_shards;
+mod hosted_members;
 mod instance;
 mod lifecycle;
 mod load_monitor;
@@ -76,6 +76,7 @@ mod machine;
 mod maintenance;
 mod memory;
 mod metrics;
+mod nested;
 mod on_demand;
 mod options;
 mod query_network;

@@ -14,15 +14,17 @@ use std::task::Poll;
 
 use cairn_cluster::{BoxError, RestartNeeded};
 use cairn_sql_analytics::ThreadGroup;
+use cairn_sql_session::LocalFuture;
 use tokio::task::{JoinHandle, JoinSet, LocalSet};
 
 use crate::attached::AttachedSessions;
 use crate::cores::CORE_STACK_BYTES;
 use crate::direct::share_core;
 use crate::engines::Engines;
-use crate::hosted_shards::{Host, HostedShards};
+use crate::hosted_members::HostedMembers;
 use crate::instance::Instance;
 use crate::location::Location;
+use crate::nested::{Host, NestedNodes};
 use crate::resources::Resources;
 use crate::shards::Planned;
 use crate::{Clients, Error, Handle, Options, admin_socket, login_services, reception, retention};
@@ -45,32 +47,34 @@ pub fn run<F>(options: Options, frontend: impl FnOnce(Clients) -> F + 'static) -
 where
     F: Future<Output = Result<(), BoxError>> + 'static,
 {
-    run_in(None, options, Box::new(|clients| Box::pin(frontend(clients))))
+    run_in(None, options, Box::new(|_, clients| Box::pin(frontend(clients))))
 }
 
 /// A type-erased front end, so that the node's code is compiled only in this crate.
-pub(crate) type Frontend = Box<dyn FnOnce(Clients) -> Pin<Box<dyn Future<Output = Result<(), BoxError>>>>>;
+pub(crate) type Frontend =
+    Box<dyn FnOnce(Rc<Instance>, Clients) -> Pin<Box<dyn Future<Output = Result<(), BoxError>>>>>;
 
-/// Like [`run`], for a node that may be a shard of another.
+/// Like [`run`], for a node that may be nested in another.
 pub(crate) fn run_in(host: Option<&Host>, mut options: Options, frontend: Frontend) -> Result<Stop, Error> {
     // A follower would otherwise find a bad certificate only when it is elected.
     reception::tls_acceptor(&options.config)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Error::io("cannot start the runtime", error))?;
-    let mut location = Location::open(&options.config)?;
+    let open = if host.is_some() { Location::open_nested } else { Location::open };
+    let mut location = open(&options.config)?;
     if options.is_standalone && location.is_replicated(&options.config) {
         return Err(Error::Config("a cluster member cannot be embedded: start it with `cairn run`".to_owned()));
     }
-    retention::resolve(&mut options, location.data_dir().map(|dir| dir.path.as_path()))?;
     let (socket, resources) = match host {
-        Some(host) => (None, host.resources.for_hosted_shard()),
-        None => (
-            admin_socket::bind(&options.config, location.path())?,
-            Resources::new(login_services::open(&options.config)?),
-        ),
+        Some(host) => (None, host.resources.for_one_run()),
+        None => {
+            retention::resolve(&mut options, location.data_dir().map(|dir| dir.path.as_path()))?;
+            let socket = admin_socket::bind(&options.config, location.path())?;
+            (socket, Resources::new(login_services::open(&options.config)?))
+        }
     };
     let ((admin, socket_file), threads) = (socket.unzip(), ThreadGroup::default());
-    // The process outlives a shard that has stopped by itself.
+    // The process outlives a nested node that has stopped by itself.
     let leaks = |stopped: &Result<Stop, Error>| {
         options.leak_on_stop && (host.is_none() || matches!(stopped, Ok(Stop::Requested)))
     };
@@ -78,7 +82,7 @@ pub(crate) fn run_in(host: Option<&Host>, mut options: Options, frontend: Fronte
         let (tasks, mut instance) = (LocalSet::new(), None);
         let stopped = {
             let serving = serve(host, &options, &mut location, &resources, &mut instance, admin, frontend);
-            runtime.block_on(share_core(options.is_standalone, &threads, tasks.run_until(serving)))
+            runtime.block_on(share_core(options.is_standalone && host.is_none(), &threads, tasks.run_until(serving)))
         };
         // No task runs after this point, so a failed node acknowledges nothing while it is closed.
         if let Err(error) = &stopped
@@ -126,7 +130,10 @@ async fn serve(
     admin: Option<UnixListener>,
     frontend: Frontend,
 ) -> Result<Stop, Error> {
-    let engines = Engines::new(options);
+    let mut engines = Engines::new(options);
+    if let Some(host) = host {
+        engines.options.clone_from(&host.engine_options);
+    }
     let planned = Planned::of(&options.config, location)?;
     // The front end may have chosen another port, which SHOW must report.
     let mut config = options.config.clone();
@@ -136,7 +143,7 @@ async fn serve(
         Instance::open(config, &engines, location, address, planned.shards.clone(), options.plugins.clone(), resources);
     let (instance, mut inputs) = match host {
         None => opening.await?,
-        // A new shard may be waiting for its group.
+        // A new member may be waiting for its group.
         Some(host) => tokio::select! {
             open = opening => open?,
             () = host.stopped() => return Ok(Stop::Requested),
@@ -146,10 +153,15 @@ async fn serve(
 
     let mut tasks = JoinSet::new();
     let shards_default_tier = planned.shards_default_tier && engines.baked.is_none();
-    let (clients, mut shard_failure) = instance.start_serving(planned, &engines, &mut tasks).await?;
-    let hosted = HostedShards::new(options, location.path(), resources, clients.statistics().clone());
+    let nodes = Rc::new(NestedNodes::new(options, location.path().to_owned(), resources));
+    let (clients, mut shard_failure): (Clients, LocalFuture<Error>) = match instance.local_primary() {
+        Some(primary) if host.is_some() => {
+            (instance.start_serving_host(primary, &mut inputs, &mut tasks)?, Box::pin(std::future::pending()))
+        }
+        _ => instance.start_serving(planned, (&engines, &nodes), &mut tasks).await?,
+    };
     if let Some(replica) = instance.replica().filter(|_| host.is_none()) {
-        shard_failure = Box::pin(hosted.clone().run(replica));
+        shard_failure = Box::pin(HostedMembers::run(nodes.clone(), replica, clients.statistics().clone()));
     }
     let supervisor = inputs.supervisor.take();
     let failure = instance.start_background(inputs, &mut tasks);
@@ -162,7 +174,14 @@ async fn serve(
     resources.subscriptions().attach(move || node.connect_admin().map_err(|error| error.to_string()));
     let attached = AttachedSessions::default();
     let admin = admin_socket::accept(admin, clients.clone(), options.is_standalone.then(|| attached.clone()));
+    let (served, host_stop) = (instance.clone(), host.map(Host::stopped));
     let stopped = tokio::task::spawn_local(async move {
+        let host_stop = async move {
+            match host_stop {
+                Some(stopped) => stopped.await,
+                None => std::future::pending().await,
+            }
+        };
         let restart = async move {
             match supervisor {
                 Some(supervisor) => supervisor.await,
@@ -173,7 +192,8 @@ async fn serve(
             biased;
             error = failure => Err(error),
             error = shard_failure => Err(error),
-            served = inbox.serve_until(clients.clone(), frontend(clients)) => {
+            () = host_stop => Ok(Stop::Requested),
+            served = inbox.serve_until(clients.clone(), frontend(served, clients)) => {
                 served.map(|()| Stop::Requested).map_err(Error::Frontend)
             }
             failed = admin => failed.map(|never| match never {}),
@@ -185,13 +205,12 @@ async fn serve(
         Stop::Requested => {
             attached.hand_over().await;
             instance.stop().await?;
-            instance.stop_shards(location.path()).await?;
-            hosted.stop().await;
+            instance.stop_nested(&nodes).await?;
             tracing::info!("stopped");
         }
         Stop::Restart => {
             tracing::info!("restarting to install a snapshot");
-            hosted.stop().await;
+            instance.stop_nested(&nodes).await?;
         }
     }
     Ok(stop)

@@ -23,6 +23,11 @@ pub(crate) enum Location {
 }
 
 impl Location {
+    /// Like [`Self::open`], for a nested node.
+    pub(crate) fn open_nested(config: &Config) -> Result<Self, Error> {
+        if config.memory { Ok(Self::Nested(config.data_dir.clone())) } else { Self::open(config) }
+    }
+
     /// Creates and locks the directory that `config` asks for.
     pub(crate) fn open(config: &Config) -> Result<Self, Error> {
         if config.memory {

@@ -6,6 +6,7 @@
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use cairn_base::seam::{Clock, SystemClock};
 use cairn_cluster::SharedLease;
@@ -25,7 +26,7 @@ use cairn_txn::{Encoded, Engines, NoApplier, ReadTask, Shard, ShardConfig};
 use tokio::sync::mpsc;
 
 use crate::context::Context;
-use crate::cores::Cores;
+use crate::cores::{Cores, Timers};
 use crate::direct::CallerCores;
 use crate::log_driver::NoLog;
 use crate::readers::ReadQueue;
@@ -60,7 +61,7 @@ pub(crate) fn start(
     cores: &Cores,
     has_callers: bool,
 ) -> Attached {
-    let (count, (coordinators, inboxes)) = (cores.count() - 1, Coordinators::new(context.shards.names()));
+    let (count, (coordinators, inboxes)) = (cores.count_workers(), Coordinators::new(context.shards.names()));
     let threads: usize = count + inboxes.len();
     // Shards rule out direct calls.
     let callers: usize = if has_callers && inboxes.is_empty() { machine::cores(0).max(CALLER_CORES_MIN) } else { 0 };
@@ -74,8 +75,9 @@ pub(crate) fn start(
     }
     let mut senders = Vec::new();
     for number in 0..count {
-        let (setup, (sender, sessions)) = (setup.clone(), mpsc::unbounded_channel());
-        cores.spawn_on(number + 1, move || async move {
+        let (mut setup, (sender, sessions)) = (setup.clone(), mpsc::unbounded_channel());
+        cores.spawn_on(number, move |timers| async move {
+            setup.services.timers = Some(timers);
             if let Err(error) = run(number, setup, sessions).await {
                 tracing::error!(%error, "cannot start a reader core; the other cores serve its clients");
             }
@@ -122,6 +124,7 @@ impl Setup {
             reads: context.readers.queue(),
             shared_clock: context.resources.shared_clock(),
             statistics: context.statistics.clone(),
+            timers: None,
         };
         if context.config.validation != Validation::Full || context.config.concurrency_control().is_some() {
             worker::forbid_writes(&catalog);
@@ -191,6 +194,8 @@ struct SharedServices {
     reads: ReadQueue,
     shared_clock: Arc<cairn_txn::SharedClock>,
     statistics: Arc<CumulativeStatistics>,
+    /// `None` if the runtime of the core's thread has timers.
+    timers: Option<Timers>,
 }
 
 fn refused<T: 'static>() -> LocalFuture<Result<T, String>> {
@@ -241,5 +246,12 @@ impl Services for ReaderServices {
 
     fn cluster(&self) -> ReplicaSetOverview {
         ReplicaSetOverview::default()
+    }
+
+    fn pause(&self, time: Duration) -> LocalFuture<()> {
+        match &self.shared.timers {
+            Some(timers) => timers.sleep(time),
+            None => Box::pin(tokio::time::sleep(time)),
+        }
     }
 }

@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use cairn_cluster::hosted::ShardRoutes;
+use cairn_cluster::hosted::HostedRoutes;
 use cairn_engine_api::Engine;
 use cairn_engine_trace::Recorder;
 use cairn_launcher::Environment;
@@ -23,7 +23,8 @@ use crate::metrics::NodeMetrics;
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// The engines and directories of a node and its shards. Each core thread holds a clone until it has finished.
+/// The engines and directory of a node, and what it shares with its nested nodes. Each core thread holds a clone
+/// until it has finished.
 #[derive(Clone)]
 pub(crate) struct Resources(Arc<Mutex<Held>>);
 
@@ -37,7 +38,7 @@ struct Held {
     recorder: Arc<Recorder>,
     shared_clock: Arc<SharedClock>,
     subscriptions: Arc<Environment>,
-    shard_routes: Arc<ShardRoutes>,
+    hosted_routes: Arc<HostedRoutes>,
 }
 
 impl Resources {
@@ -45,19 +46,45 @@ impl Resources {
         Self(Arc::new(Mutex::new(Held { login_services, ..Held::default() })))
     }
 
-    /// Returns the resources of a hosted shard, which it releases on its own.
-    pub(crate) fn for_hosted_shard(&self) -> Self {
-        let (login_services, metrics, shard_routes) = (self.login_services(), self.metrics(), self.shard_routes());
+    /// Returns what a hosted arbiter shares with this node.
+    pub(crate) fn for_arbiter(&self) -> Self {
+        Self(Arc::new(Mutex::new(Held { hosted_routes: self.hosted_routes(), ..Held::default() })))
+    }
+
+    /// Returns what a shard of a cluster member shares with it.
+    pub(crate) fn for_replicated_shard(&self) -> Self {
+        let (login_services, metrics, hosted_routes) = (self.login_services(), self.metrics(), self.hosted_routes());
         let recorder = self.recorder();
-        Self(Arc::new(Mutex::new(Held { login_services, metrics, recorder, shard_routes, ..Held::default() })))
+        Self(Arc::new(Mutex::new(Held { login_services, metrics, recorder, hosted_routes, ..Held::default() })))
+    }
+
+    /// Returns what a shard of a standalone server shares with it.
+    pub(crate) fn for_local_shard(&self) -> Self {
+        let (dirty_bytes, shared_clock) = (self.dirty_bytes(), self.shared_clock());
+        let (metrics, recorder) = (self.metrics(), self.recorder());
+        Self(Arc::new(Mutex::new(Held { dirty_bytes, metrics, recorder, shared_clock, ..Held::default() })))
+    }
+
+    /// Returns the resources for one run of a nested node, which it releases on its own.
+    pub(crate) fn for_one_run(&self) -> Self {
+        let Held { dirty_bytes, login_services, metrics, recorder, shared_clock, hosted_routes, .. } = &*self.held();
+        Self(Arc::new(Mutex::new(Held {
+            dirty_bytes: dirty_bytes.clone(),
+            login_services: login_services.clone(),
+            metrics: metrics.clone(),
+            recorder: recorder.clone(),
+            shared_clock: shared_clock.clone(),
+            hosted_routes: hosted_routes.clone(),
+            ..Held::default()
+        })))
     }
 
     pub(crate) fn recorder(&self) -> Arc<Recorder> {
         self.held().recorder.clone()
     }
 
-    pub(crate) fn shard_routes(&self) -> Arc<ShardRoutes> {
-        self.held().shard_routes.clone()
+    pub(crate) fn hosted_routes(&self) -> Arc<HostedRoutes> {
+        self.held().hosted_routes.clone()
     }
 
     pub(crate) fn login_services(&self) -> LoginServices {

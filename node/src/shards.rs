@@ -1,14 +1,13 @@
 //! The per-core shards of a standalone server, which together store the tier `cores`.
 //!
-//! A shard is an instance with its own engines and WAL, in the data directory `DIR/cores/N`. It has no port. The
+//! A shard is a [nested node](crate::nested) with a local WAL, in the data directory `DIR/cores/N`. It has no port. The
 //! database treats it as a remote replica set, and reaches it through in-memory pipes. The coordinator on its thread
-//! calls it directly. Shard 1 shares the primary core.
+//! calls it directly.
 //!
-//! If the server restarts with fewer cores, each surplus shard shares a core, is emptied by rebalancing, and is removed
-//! at a shutdown.
+//! If the server restarts with fewer cores, each surplus shard is emptied by rebalancing, and is removed at a shutdown.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use cairn_base::seam::{Disk, RealDisk};
@@ -18,13 +17,12 @@ use cairn_sql_types::SqlError;
 use cairn_txn::ExportedSnapshot;
 use tokio::io::DuplexStream;
 use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
 
 use crate::backup::OpenSnapshot;
-use crate::context::Context;
-use crate::cores::Cores;
-use crate::engines::Engines;
-use crate::hosted_shards::adopt_restored;
+use crate::hosted_members::adopt_restored;
 use crate::location::Location;
+use crate::nested::NestedNodes;
 use crate::reader_cores::CoordinatorSetup;
 use crate::{Error, machine, shard};
 
@@ -50,7 +48,6 @@ pub(crate) enum Call {
     Describe(Reply<ReplicaSetOverview>),
     /// Imports a snapshot of the shard, for a backup.
     OpenSnapshot(ExportedSnapshot, oneshot::Sender<Result<OpenSnapshot, SqlError>>),
-    Stop(Reply<()>),
 }
 
 /// The database's handle to one shard.
@@ -72,7 +69,6 @@ pub(crate) struct Planned {
     pub(crate) shards: Shards,
     /// The database is new, so `DISTRIBUTED BY` will use the shards without `IN TIER`.
     pub(crate) shards_default_tier: bool,
-    directory: PathBuf,
     calls: Vec<mpsc::UnboundedReceiver<Call>>,
 }
 
@@ -102,12 +98,7 @@ impl Planned {
                 check(config)?;
                 adopt_restored(data).map_err(|error| Error::io("cannot move the shards of the backup", error))?;
             }
-            return Ok(Self {
-                shards: Shards::default(),
-                shards_default_tier: false,
-                directory: data.join(TIER),
-                calls: Vec::new(),
-            });
+            return Ok(Self { shards: Shards::default(), shards_default_tier: false, calls: Vec::new() });
         }
         let mut numbers = existing_in(data)?;
         let wanted =
@@ -124,55 +115,40 @@ impl Planned {
         let is_new = config.memory || ["log", "memtx"].iter().all(|part| !data.join(part).exists());
         let is_declined = config.own_tiers.iter().any(|tier| tier.name == DEFAULT_SHARDS && !tier.keeps_rows);
         let shards_default_tier = wanted > 0 && is_new && !is_declined;
-        Ok(Self { shards: Shards(handles.into()), shards_default_tier, directory: data.join(TIER), calls })
+        Ok(Self { shards: Shards(handles.into()), shards_default_tier, calls })
     }
 
     /// Opens all shards in parallel and waits for them. The result completes with the error of the first that fails
     /// later.
-    pub(crate) async fn start(
-        self,
-        context: &Context,
-        engines: &Engines,
-        (database, cores): (&Core, &Cores),
-    ) -> Result<LocalFuture<Error>, Error> {
-        let Self { shards, directory, calls, .. } = self;
-        let (failure_sender, mut failures) = mpsc::unbounded_channel();
+    pub(crate) async fn start(self, nodes: &NestedNodes, database: &Core) -> Result<LocalFuture<Error>, Error> {
+        let (Self { shards, calls, .. }, mut watchers) = (self, JoinSet::new());
         let active = shards.0.iter().filter(|handle| handle.is_active).count();
         for (handle, calls) in shards.0.iter().zip(calls) {
-            let own = directory.join(handle.number.to_string());
+            let node = shard::node(nodes, handle.number, if handle.is_active { active } else { shards.0.len() }, calls);
+            let own = &node.options.config.data_dir;
             if !own.join("FORMAT").exists() {
                 if database.is_used(&handle.name) {
-                    return Err(Error::ShardMissing(own));
+                    return Err(Error::ShardMissing(own.clone()));
                 }
-                RealDisk
-                    .create_dir_all(&own)
-                    .map_err(|error| Error::io(format!("cannot create {}", own.display()), error))?;
+                let failed = |error| Error::io(format!("cannot create {}", own.display()), error);
+                RealDisk.create_dir_all(own).map_err(failed)?;
             }
-            let config = shard::config(
-                &context.config,
-                &handle.name,
-                own,
-                if handle.is_active { active } else { shards.0.len() },
-            );
-            let (engines, name, failure_sender) = (engines.clone(), handle.name.to_string(), failure_sender.clone());
-            let resources = context.resources.clone();
-            cores.spawn_on(handle.number - 1, move || async move {
-                let mut calls = calls;
-                if let Err(error) = shard::run(config, &engines, &resources, &mut calls).await {
-                    // Sent before `calls` is dropped, so a caller that receives no reply finds the cause.
-                    let _ = failure_sender.send(Error::Shard { name, source: Box::new(error) });
-                }
+            let (name, ended) = (handle.name.to_string(), nodes.start(node)?);
+            watchers.spawn_local(async move {
+                Error::Shard { name, source: Box::new(ended.await.err().unwrap_or(Error::Stopped)) }
             });
         }
-        match shards.call_all(Call::Describe).await {
-            Ok(_) => Ok(Box::pin(async move {
-                match failures.recv().await {
-                    Some(error) => error,
-                    None => std::future::pending().await,
-                }
-            })),
-            Err(silent) => Err(failures.try_recv().unwrap_or(silent)),
+        let mut failure: LocalFuture<Error> = Box::pin(async move {
+            match watchers.join_next().await {
+                Some(ended) => ended.unwrap_or_else(Error::from),
+                None => std::future::pending().await,
+            }
+        });
+        // Only a shard that has failed gives no answer.
+        if shards.call_all(Call::Describe).await.is_err() {
+            return Err(failure.as_mut().await);
         }
+        Ok(failure)
     }
 }
 

@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::credentials::Credentials;
 use crate::handshake::{Answer, Request, Service, dial};
-use crate::hosted_arbiter::Assignment;
+use crate::hosted::arbiters::Assignment;
 use crate::peer_listener::PeerListener;
 use crate::status::layout::Change;
 use crate::status::{Status, probe};
@@ -121,7 +121,7 @@ impl PeerListener {
     pub(crate) async fn obey(&self, order: Order) -> Answer {
         let own_term = self.replica.group().status().term;
         let done = match order {
-            Order::HostArbiter(assignment) => return self.arbiters.assign(assignment),
+            Order::HostArbiter(assignment) => return self.host_arbiter(assignment),
             Order::ExpelArbiter(name) => self.expel(&name).await,
             Order::MoveLeader { term, to } if term == own_term && self.kept_term.get() != Some(term) => {
                 tracing::info!(to = %self.replica.name_of(to), "transferring leadership to spread the leaders");

@@ -23,8 +23,8 @@ use crate::watched::Watched;
 
 /// Time after which the next instance is tried in parallel with those that have not answered.
 const HEAD_START: Duration = Duration::from_millis(200);
-/// Time without a response after which a connection is watched.
-const WATCH_DELAY: Duration = Duration::from_millis(50);
+/// A connection is watched after one to two times this time without a response.
+const WATCH_DELAY: Duration = Duration::from_millis(40);
 /// Time without a response after which the connector checks whether the leader has been replaced.
 const FIRST_CHECK: Duration = Duration::from_secs(1);
 /// The interval of further checks, and the time within which a running instance answers.
@@ -143,15 +143,14 @@ impl Connector {
         connection: impl PeerConnection + 'static,
         route: Rc<Route>,
     ) -> Box<dyn PeerConnection> {
-        Box::new(Watched::new(connection, move || {
+        let watched = Watched::new(connection, move || {
             let (connector, link, route) = (self.clone(), link.clone(), route.clone());
             Box::pin(async move {
-                // Most waits end before this, and never build the large future.
-                sleep(WATCH_DELAY).await;
-                Box::pin(connector.until_lost(&route)).await;
+                connector.until_lost(&route).await;
                 link.iter().for_each(SharedLink::close);
             })
-        }))
+        });
+        Box::new(watched.delayed(WATCH_DELAY))
     }
 
     async fn until_lost(self: &Rc<Self>, route: &Route) {

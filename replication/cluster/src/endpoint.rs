@@ -67,7 +67,9 @@ impl Endpoint {
         Self::new(reception, None, LoginServices::default(), self.open_max)
     }
 
-    pub(crate) fn listener(&self) -> &ListenerContext {
+    /// Returns the protocol settings of its sessions.
+    #[doc(hidden)]
+    pub fn listener(&self) -> &ListenerContext {
         &self.reception
     }
 

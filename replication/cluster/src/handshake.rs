@@ -354,7 +354,7 @@ pub(crate) fn dial<'a>(
     request: Request,
 ) -> Dialing<'a> {
     Box::pin(async move {
-        let (address, arbiter_of) = crate::hosted_arbiter::split_address(address);
+        let (address, arbiter_of) = crate::hosted::arbiters::split_address(address);
         let lost = |reason: std::io::Error| {
             HandshakeError::Lost(match reason.kind() {
                 std::io::ErrorKind::ConnectionRefused => not_listening(address),

@@ -35,8 +35,7 @@
 //! 4. Clients: `router`, `endpoint`, `accepted`, `forwarded`, `access`, `access_sync`. A standalone server also uses
 //!    `endpoint`, `access` and `remote`.
 //! 5. Tiers: `placement`, `remote`, `connector`, `watched`, `gateway`, `catalog_lease`, `hosted`.
-//! 6. Administration: `command` (client side), `operations` (server side), `status`, `recover`, `balancer`,
-//!    `hosted_arbiter`.
+//! 6. Administration: `command` (client side), `operations` (server side), `status`, `recover`, `balancer`.
 //! 7. The server side of `cairn-backup`: `wal_sender`, `backup_points`.
 
 mod accepted;
@@ -65,7 +64,6 @@ mod group_commit;
 pub mod handshake;
 #[doc(hidden)]
 pub mod hosted;
-mod hosted_arbiter;
 mod leader_lookup;
 mod lease;
 mod link_monitor;

@@ -13,6 +13,7 @@ use crate::access::Scope;
 use crate::credentials::Credentials;
 use crate::frames::{self, Kind};
 use crate::handshake::{Answer, Incoming, Request, Service, dial};
+use crate::hosted::arbiters::is_hosted;
 use crate::replica::Replica;
 use crate::router::Router;
 
@@ -25,7 +26,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 fn receiver(replica: &Weak<Replica>) -> Option<String> {
     let router = &replica.upgrade().filter(|replica| !replica.leads())?.router;
     let is_only_set = router.access.scope() != Scope::Tier && router.catalog_leader.borrow().is_none();
-    router.leader().filter(|_| is_only_set)
+    router.leader().filter(|_| is_only_set && !is_hosted(&router.credentials.address))
 }
 
 /// Reports to each successive leader, for as long as the replica exists.

@@ -24,8 +24,8 @@ use crate::bootstrap::{self, Admission, Fetched, existing_member, fetch_snapshot
 use crate::credentials::Credentials;
 use crate::directory::{self, BackupPart, Identity};
 use crate::handshake::{HandshakeError, InstanceInfo, Placement, Request, dial};
-use crate::hosted::shard_number;
-use crate::hosted_arbiter::HostedArbiters;
+use crate::hosted::MemberKey;
+use crate::hosted::arbiters::{self, is_hosted};
 use crate::node::LocalStorage;
 use crate::peer_listener::PeerListener;
 use crate::replica::{Recovered, Replica, ReplicaParts};
@@ -52,8 +52,8 @@ pub struct Membership {
 /// The source of a member's peer connections.
 enum Listener {
     Port(TcpListener),
-    /// The host of the shard with this number.
-    Host(u32),
+    /// Its host.
+    Host(MemberKey),
 }
 
 /// A started member. The node must drive the replica and poll the supervisor.
@@ -84,8 +84,8 @@ impl Membership {
             secret::make(config)?;
         }
         let credentials = Credentials::read(config)?;
-        let listener = match shard_number(config.peer_address()) {
-            Some(number) => Listener::Host(number),
+        let listener = match MemberKey::of(config.peer_address()) {
+            Some(key) => Listener::Host(key),
             None => Listener::Port(listen(config, &credentials).await?),
         };
         let mut own = describe_self(config, client_address, &listener)?;
@@ -104,14 +104,21 @@ impl Membership {
         }
         let configured_peers = config.peers.clone();
         crate::default_shards::configure(config, is_new, !directory::has_data(dir));
-        let identity = match is_new {
-            true => enter(config, dir, storage, &mut own, &credentials).await?,
-            false => Identity::read(dir)?,
+        let identity = match &listener {
+            _ if !is_new => Identity::read(dir)?,
+            Listener::Host(MemberKey::Arbiter(group)) => {
+                arbiters::join(config, dir, (&mut own, group), &credentials).await?
+            }
+            _ => enter(config, dir, storage, &mut own, &credentials).await?,
         };
-        let database = identity.sent_to.clone().map(|others| {
-            config.peers = others;
-            configured_peers
-        });
+        let database = match identity.sent_to.clone() {
+            // A hosted arbiter is configured with a member of its own group, and stores the addresses of the database.
+            Some(others) if !is_hosted(&own.peer) => {
+                config.peers = others;
+                Some(configured_peers)
+            }
+            known => known,
+        };
         bootstrap::install(dir)?;
         own.arbiter = identity.arbiter;
         Ok(Self { identity, credentials, own, listener, database })
@@ -189,7 +196,8 @@ impl Membership {
         dir: &DataDir,
         storage: &dyn LocalStorage,
     ) -> Result<(), Error> {
-        first_snapshot(config, storage, dir, &self.identity, &self.credentials).await
+        let fetch = first_snapshot(config, storage, dir, &self.identity, &self.credentials);
+        if is_hosted(&self.own.peer) { arbiters::within_join_timeout(fetch).await } else { fetch.await }
     }
 
     /// Checks that `config` agrees with the directory on whether the instance is an arbiter, and adapts it to one.
@@ -244,7 +252,6 @@ impl Membership {
             database,
             packets: sender,
             placement_lock: tokio::sync::Mutex::default(),
-            arbiters: HostedArbiters::open(&replica.config, &credentials, &own.peer, dir)?,
             kept_term: Default::default(),
             failures: Default::default(),
             hosted_lock: tokio::sync::Mutex::default(),
@@ -257,8 +264,13 @@ impl Membership {
         crate::vitals::start(&replica, &own.peer);
         // The listener also runs during a shutdown, for the leadership transfer. It ends with the node's runtime.
         match listener {
-            Listener::Port(listener) => drop(tokio::task::spawn_local(peers.listen(listener))),
-            Listener::Host(number) => drop(tokio::task::spawn_local(peers.listen_as_shard(number))),
+            Listener::Port(listener) => {
+                if let Some(routes) = replica.node.hosted_routes() {
+                    routes.host_address.get_or_init(|| own.peer.clone());
+                }
+                tokio::task::spawn_local(peers.listen(listener));
+            }
+            Listener::Host(key) => drop(tokio::task::spawn_local(peers.listen_as_hosted(key))),
         }
         let own = own.member(identity.id, identity.name.clone());
         let staging = directory::snapshot_dir(dir);
@@ -358,7 +370,8 @@ impl Supervisor {
             if let Err(reason) = replica.open_for_reads() {
                 tracing::warn!(%reason, "cannot accept read-only sessions");
             }
-            if replica.is_leaderless()
+            // An expelled arbiter starts no election, so it goes on naming a leader that no longer sends to it.
+            if (replica.is_leaderless() || is_hosted(&self.own.peer) && !replica.group().hears_leader())
                 && let Some(refusal) = self.refusal().await
             {
                 return Err(Error::Refused(refusal));
@@ -389,7 +402,7 @@ impl Supervisor {
         let (config, identity) = (&self.replica.config, &self.identity);
         let mut peers = config.peers.clone();
         peers.retain(|peer| peer != config.peer_address());
-        if peers.is_empty() && shard_number(&self.own.peer).is_none() {
+        if peers.is_empty() && MemberKey::of(&self.own.peer).is_none() {
             return None;
         }
         let mut refusal = None;

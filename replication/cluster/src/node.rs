@@ -58,9 +58,9 @@ pub trait LocalNode {
         Ok(())
     }
 
-    /// Returns the channels between the node and its hosted shards. By default it can host none.
+    /// Returns the channels between the node and its hosted members. By default it can host none.
     #[doc(hidden)]
-    fn shard_routes(&self) -> Option<Arc<crate::hosted::ShardRoutes>> {
+    fn hosted_routes(&self) -> Option<Arc<crate::hosted::HostedRoutes>> {
         None
     }
 

@@ -19,7 +19,8 @@ use crate::directory::Identity;
 use crate::error::{BoxError, Refusal};
 use crate::frames::{self, Kind};
 use crate::handshake::{Answer, Hello, Incoming, InstanceInfo, Request, Service};
-use crate::hosted_arbiter::{HostedArbiters, is_hosted};
+use crate::hosted::MemberKey;
+use crate::hosted::arbiters::is_hosted;
 use crate::links;
 use crate::operations::would_lose_majority;
 use crate::replica::Replica;
@@ -49,7 +50,6 @@ pub(crate) struct PeerListener {
     pub(crate) packets: mpsc::Sender<Packet>,
     /// Serializes the placement of new instances in tiers.
     pub(crate) placement_lock: tokio::sync::Mutex<()>,
-    pub(crate) arbiters: HostedArbiters,
     pub(crate) failures: crate::status::notes::Failures,
     /// The term for which an operator has made this instance the leader.
     pub(crate) kept_term: std::cell::Cell<Option<u64>>,
@@ -78,17 +78,15 @@ impl PeerListener {
         // This fails only if the connection is already closed, which the handshake detects.
         let _ = links::tune(&stream);
         let Some(mut incoming) = Incoming::accept(stream, &self.credentials).await else { return };
-        match incoming.hello.hosted.take() {
-            Some(name) => self.route_to_shard(&name, incoming).await,
-            None => self.dispatch(incoming).await,
+        match (incoming.hello.arbiter_of.take(), incoming.hello.hosted.take()) {
+            (Some(group), _) => self.route_to_hosted(Some(MemberKey::Arbiter(group)), incoming).await,
+            (None, Some(name)) => self.route_to_hosted(name.parse().ok().map(MemberKey::Shard), incoming).await,
+            (None, None) => self.dispatch(incoming).await,
         }
     }
 
     /// Serves an authenticated connection to this member.
     pub(crate) async fn dispatch(&self, mut incoming: Incoming) {
-        if incoming.hello.arbiter_of.is_some() {
-            return self.arbiters.serve(incoming).await;
-        }
         let from = incoming.hello.from;
         if let Some(reason) = self.refusal(&incoming) {
             let answer = match self.database.as_ref().filter(|_| self.is_foreign(&incoming.hello)) {
@@ -387,7 +385,7 @@ impl PeerListener {
         status.reporter.clone_from(&self.identity.name);
         status.release = ReporterRelease::CURRENT;
         status.machine = Some(MachineReport::of(&self.replica));
-        status.cores = self.replica.node.shard_routes().and_then(|routes| routes.cores.get().copied());
+        status.cores = self.replica.node.hosted_routes().and_then(|routes| routes.cores.get().copied());
         status.is_closed = self.replica.core().is_none();
         status.keeps_leader = self.kept_term.get() == Some(status.term);
         status.join_addresses = self.database.as_ref().map(|known| {

@@ -17,8 +17,8 @@ use cairn_wal::{Place, Record, Resume, Wal};
 use crate::Error;
 use crate::directory::{self, Identity};
 use crate::handshake::random;
+use crate::hosted::arbiters::is_hosted;
 use crate::hosted::shard_directories;
-use crate::hosted_arbiter::is_hosted;
 use crate::storage::wal_options;
 
 /// Describes the instance's log and the consequences of a recovery. With `force`, also performs it.

@@ -3,18 +3,18 @@
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cairn_base::seam::SteadyTime;
 use cairn_sql_session::{ClusterVersion, stored_cluster_version, stored_replica_sets};
 use tokio::time::sleep;
 
+use crate::TICK;
 use crate::clock_guard::{self, ClockGuard, SystemClocks};
 use crate::links::{self, host_of};
 use crate::peer_listener::PeerListener;
 use crate::replica::Replica;
-use crate::{TICK, hosted};
 
 /// A disk that completes no sync for this long has stalled.
 pub(crate) const STALL: Duration = Duration::from_secs(2);
@@ -31,35 +31,6 @@ pub(crate) struct LastStall(Cell<Option<Instant>>);
 impl LastStall {
     pub(crate) fn age(&self) -> Option<Duration> {
         self.0.get().map(|at| at.elapsed())
-    }
-}
-
-/// A sync of a hosted arbiter. It blocks the arbiter's thread, so the other members of the process report its wait.
-pub(crate) struct PendingSync(Instant);
-
-impl PendingSync {
-    fn all() -> MutexGuard<'static, Vec<Instant>> {
-        static STARTS: Mutex<Vec<Instant>> = Mutex::new(Vec::new());
-        STARTS.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(crate) fn during<T>(sync: impl FnOnce() -> T) -> T {
-        let pending = Self(Instant::now());
-        Self::all().push(pending.0);
-        sync()
-    }
-
-    fn longest_wait() -> Duration {
-        Self::all().iter().min().map(Instant::elapsed).unwrap_or_default()
-    }
-}
-
-impl Drop for PendingSync {
-    fn drop(&mut self) {
-        let mut all = Self::all();
-        if let Some(position) = all.iter().position(|start| *start == self.0) {
-            all.swap_remove(position);
-        }
     }
 }
 
@@ -112,9 +83,8 @@ impl Replica {
     /// Returns this member's current measurements.
     #[doc(hidden)]
     pub fn vitals(&self) -> Vitals {
-        let own_wait = TICK.saturating_mul(self.group().disk_wait_ticks().try_into().unwrap_or(u32::MAX));
         Vitals {
-            disk_wait: own_wait.max(PendingSync::longest_wait()),
+            disk_wait: TICK.saturating_mul(self.group().disk_wait_ticks().try_into().unwrap_or(u32::MAX)),
             clock_step: SteadyTime::system_lead(),
             broken_links: links::broken().len(),
             has_catalog_lease: self.catalog_lease.is_valid(),
@@ -158,8 +128,8 @@ impl PeerListener {
 pub(crate) fn start(replica: &Rc<Replica>, own_address: &str) {
     tokio::task::spawn_local(watch_disk(replica.clone()));
     tokio::task::spawn_local(follow_version(replica.clone()));
-    // The links and the clock belong to the process, whose hosted shards leave them to their host.
-    if hosted::shard_number(own_address).is_none() {
+    // The links and the clock belong to the process, whose hosted members leave them to their host.
+    if host_of(own_address) == own_address {
         SteadyTime::start();
         tokio::task::spawn_local(watch_machine(replica.clone(), own_address.to_owned()));
     }

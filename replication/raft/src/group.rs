@@ -584,6 +584,12 @@ impl Group {
         Some(self.raw.raft.leader_id).filter(|leader| *leader != raft::INVALID_ID)
     }
 
+    /// Returns whether this member leads, or has heard from the leader within the election timeout.
+    #[doc(hidden)]
+    pub fn hears_leader(&self) -> bool {
+        self.is_leader() || self.lease_ticks > 0
+    }
+
     /// Returns a summary of the group's state.
     pub fn status(&self) -> GroupStatus {
         let raft = &self.raw.raft;

@@ -1,21 +1,24 @@
-//! Hosted shards: Raft groups that run inside other instances, one on each core.
+//! Hosted members: members of other Raft groups that run inside an instance, their *host*. Each is a complete member on a
+//! thread of its own. The host authenticates its connections, and passes them to that thread.
 //!
 //! To the catalog, a hosted shard is an ordinary replica set. Its members have the addresses `HOST:PORT/N`, where
-//! `HOST:PORT` is the peer address of their *host*. The host authenticates each connection and passes it to the thread of
-//! shard `N`. The catalog leader offers a lease to every address that it lists, and that offer starts a new shard.
+//! `HOST:PORT` is the peer address of their host. The catalog leader offers a lease to every address that it lists, and
+//! that offer starts a new shard. `membership` keeps the members of a shard equal to the voters of its hosts' replica set.
 //!
-//! `membership` keeps the members of a shard equal to the voters of its hosts' replica set.
+//! The other kind are the [`arbiters`], which the balancer assigns.
 
+pub mod arbiters;
 mod membership;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use cairn_sql_session::{ReplicaSet, SetInstance};
 use tokio::sync::{Notify, mpsc};
 
+use self::arbiters::Assignment;
 pub(crate) use self::membership::ShardRequest;
 pub use self::membership::request_shards;
 use crate::Error;
@@ -37,6 +40,31 @@ pub(crate) fn split_address(address: &str) -> (&str, Option<&str>) {
 /// Returns the number of the hosted shard at this address.
 pub(crate) fn shard_number(address: &str) -> Option<u32> {
     split_address(address).1?.parse().ok()
+}
+
+/// Identifies a hosted member among those of its host.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum MemberKey {
+    /// The shard with this number.
+    Shard(u32),
+    /// The arbiter of the Raft group with this ID.
+    Arbiter(String),
+}
+
+impl MemberKey {
+    /// Returns the key of the member at this address, unless that is a process.
+    pub(crate) fn of(address: &str) -> Option<Self> {
+        let arbiter = arbiters::split_address(address).1.map(|group| Self::Arbiter(group.to_owned()));
+        arbiter.or_else(|| shard_number(address).map(Self::Shard))
+    }
+
+    /// Returns the member's address on the host with this one.
+    pub fn address_on(&self, host: &str) -> String {
+        match self {
+            Self::Shard(number) => format!("{host}/{number}"),
+            Self::Arbiter(group) => format!("{host}#{group}"),
+        }
+    }
 }
 
 /// Returns the number that a replica set has on its hosts, if it is a hosted shard.
@@ -101,39 +129,55 @@ pub struct MissingShard {
     pub count: usize,
 }
 
-/// The channels from a host's peer listener to its shards.
+/// A member that the catalog leader wants this host to run.
+#[derive(Debug)]
+pub enum Wanted {
+    /// The shard with this number.
+    Shard(u32, MissingShard),
+    /// An arbiter.
+    Arbiter(Assignment),
+}
+
+/// The channels from a host's peer listener to its members.
 #[derive(Default)]
-pub struct ShardRoutes {
-    listeners: Mutex<BTreeMap<u32, mpsc::UnboundedSender<Incoming>>>,
-    missing: Mutex<BTreeMap<u32, MissingShard>>,
-    is_missing: Notify,
+pub struct HostedRoutes {
+    listeners: Mutex<BTreeMap<MemberKey, mpsc::UnboundedSender<Incoming>>>,
+    wanted: Mutex<BTreeMap<MemberKey, Wanted>>,
+    is_wanted: Notify,
     /// The host's number of cores.
-    pub cores: std::sync::OnceLock<usize>,
+    pub cores: OnceLock<usize>,
+    /// The host's peer address, whose port the system may have chosen.
+    pub host_address: OnceLock<String>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl ShardRoutes {
-    /// Waits until the catalog leader asks for a shard that does not run. The leader repeats this until it does.
-    pub async fn next_missing(&self) -> (u32, MissingShard) {
+impl HostedRoutes {
+    /// Waits until the catalog leader asks for a member. The leader repeats this until the member runs.
+    pub async fn next_wanted(&self) -> (MemberKey, Wanted) {
         loop {
-            let next = lock(&self.missing).pop_first();
+            let next = lock(&self.wanted).pop_first();
             match next {
                 Some(next) => return next,
-                None => self.is_missing.notified().await,
+                None => self.is_wanted.notified().await,
             }
         }
+    }
+
+    fn want(&self, key: MemberKey, wanted: Wanted) {
+        lock(&self.wanted).insert(key, wanted);
+        self.is_wanted.notify_one();
     }
 }
 
 impl PeerListener {
-    /// Serves the connections that the host of this shard accepts.
-    pub(crate) async fn listen_as_shard(self: Rc<Self>, number: u32) {
-        let Some(routes) = self.replica.node.shard_routes() else { return };
+    /// Serves the connections that the host of this member accepts.
+    pub(crate) async fn listen_as_hosted(self: Rc<Self>, key: MemberKey) {
+        let Some(routes) = self.replica.node.hosted_routes() else { return };
         let (sender, mut connections) = mpsc::unbounded_channel();
-        lock(&routes.listeners).insert(number, sender);
+        lock(&routes.listeners).insert(key, sender);
         while let Some(mut incoming) = connections.recv().await {
             incoming.stream.join_runtime();
             let peers = self.clone();
@@ -141,26 +185,42 @@ impl PeerListener {
         }
     }
 
-    /// Passes a connection to the member with this name.
-    pub(crate) async fn route_to_shard(&self, name: &str, mut incoming: Incoming) {
-        if let Some((routes, number)) = self.replica.node.shard_routes().zip(name.parse::<u32>().ok()) {
-            let listener = lock(&routes.listeners).get(&number).cloned();
+    /// Passes a connection to a hosted member. If that does not run, the answer is never a refusal, which would stop a
+    /// replica.
+    pub(crate) async fn route_to_hosted(&self, key: Option<MemberKey>, mut incoming: Incoming) {
+        if let Some((routes, key)) = self.replica.node.hosted_routes().zip(key.clone()) {
+            let listener = lock(&routes.listeners).get(&key).cloned();
             if let Some(listener) = listener {
                 let Err(closed) = listener.send(incoming) else { return };
                 incoming = closed.0;
             }
-            if let Some(Service::CatalogLease(offer)) = incoming.hello.service.take()
+            if let (MemberKey::Shard(number), Some(Service::CatalogLease(offer))) =
+                (&key, incoming.hello.service.take())
                 && let Some(shard) = self.replica.catalog_lease.missing_shard(offer)
             {
-                lock(&routes.missing).insert(number, shard);
-                routes.is_missing.notify_one();
+                routes.want(key.clone(), Wanted::Shard(*number, shard));
             }
         }
-        // A statement waits for a shard that is starting as it does for an election.
-        if matches!(incoming.hello.request, Request::RemoteSession) {
-            return incoming.answer(Answer::Redirect(None)).await;
+        let host = &self.identity.name;
+        let answer = match key {
+            // A statement waits for a shard that is starting as it does for an election.
+            _ if matches!(incoming.hello.request, Request::RemoteSession) => Answer::Redirect(None),
+            Some(MemberKey::Shard(number)) => Answer::Later(format!("shard {number} of {host} is not running")),
+            _ => Answer::Later(format!("{host} runs no such member")),
+        };
+        incoming.answer(answer).await;
+    }
+
+    /// Starts an arbiter that joins a group, unless that group already has one here.
+    pub(crate) fn host_arbiter(&self, assignment: Assignment) -> Answer {
+        match self.replica.node.hosted_routes() {
+            _ if !arbiters::is_group_id(&assignment.group) => Answer::Refused("invalid Raft group ID".to_owned()),
+            None => Answer::Refused("this instance cannot host arbiters".to_owned()),
+            Some(routes) => {
+                routes.want(MemberKey::Arbiter(assignment.group.clone()), Wanted::Arbiter(assignment));
+                Answer::Welcome
+            }
         }
-        incoming.answer(Answer::Later(format!("shard {name} of {} is not running", self.identity.name))).await;
     }
 
     /// Returns whether the sender wants to join a cluster with hosted shards, which its release cannot reach.
@@ -171,6 +231,7 @@ impl PeerListener {
     }
 
     fn has_shards(&self) -> bool {
-        self.replica.node.shard_routes().is_some_and(|routes| !lock(&routes.listeners).is_empty())
+        let is_shard = |key: &MemberKey| matches!(key, MemberKey::Shard(_));
+        self.replica.node.hosted_routes().is_some_and(|routes| lock(&routes.listeners).keys().any(is_shard))
     }
 }

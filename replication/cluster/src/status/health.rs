@@ -4,7 +4,7 @@ use cairn_sql_session::{HealthProblem, HealthReport};
 use serde::Serialize;
 
 use super::{Instance, Status};
-use crate::hosted_arbiter::is_hosted;
+use crate::hosted::arbiters::is_hosted;
 
 /// The condition of a replica set or of the whole cluster, from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]

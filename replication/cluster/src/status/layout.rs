@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Instance, Status};
-use crate::hosted_arbiter::is_hosted;
+use crate::hosted::arbiters::is_hosted;
 
 /// A follower that lacks more entries would delay the writes if it became the leader.
 const SUCCESSOR_LAG_MAX: u64 = 1_000;
@@ -77,10 +77,6 @@ impl<'s> Census<'s> {
 
 impl Status {
     /// Returns whether the group has a member with this ID.
-    pub(crate) fn has_member(&self, id: u64) -> bool {
-        self.member(id).is_some()
-    }
-
     pub(crate) fn member(&self, id: u64) -> Option<&Instance> {
         self.instances.iter().find(|member| member.number == id)
     }

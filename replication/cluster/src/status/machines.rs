@@ -14,7 +14,6 @@ use super::health::{Health, Problem};
 use super::{Instance, Status, probe};
 use crate::credentials::Credentials;
 use crate::handshake::{Answer, Request, dial};
-use crate::hosted_arbiter::is_hosted;
 use crate::links::{self, BrokenLink, host_of};
 use crate::replica::Replica;
 use crate::vitals::{MachineVitals, STALL, known_members};
@@ -134,9 +133,9 @@ impl Machine {
 }
 
 impl Status {
-    /// Asks every replica of the cluster for its report. This must be the status of the primary replica set.
+    /// Asks every member of the cluster for its report. This must be the status of the primary replica set.
     pub(crate) async fn collect_machines(&mut self, credentials: &Credentials) {
-        let asked = self.members().filter(|member| !is_hosted(&member.address)).map(|member| member.address.clone());
+        let asked = self.members().map(|member| member.address.clone());
         let answers = ask_all(credentials, &Vec::from_iter(asked), SteadyTime::system_micros).await;
         self.machines = self.merge_reports(answers);
         let stalled =

@@ -19,7 +19,7 @@ use cairn_sql_session::{
 use serde::{Deserialize, Serialize};
 
 pub use self::health::Health;
-use crate::hosted_arbiter::is_hosted;
+use crate::hosted::arbiters::is_hosted;
 use crate::version::ReporterRelease;
 
 /// Placeholder for a value that only an unreachable instance could report.

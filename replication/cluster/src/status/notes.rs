@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::{Status, probe};
 use crate::credentials::Credentials;
 use crate::handshake::Service;
-use crate::hosted_arbiter::is_hosted;
+use crate::hosted::arbiters::is_hosted;
 use crate::peer_listener::PeerListener;
 use crate::replica::Replica;
 

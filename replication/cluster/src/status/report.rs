@@ -34,7 +34,7 @@ impl Status {
                     }
                     .to_owned(),
                     set.lag(instance).map_or_else(|| UNKNOWN.to_owned(), |lag| lag.to_string()),
-                    crate::hosted_arbiter::split_address(&instance.address).0.to_owned(),
+                    crate::hosted::arbiters::split_address(&instance.address).0.to_owned(),
                     instance.clients.clone(),
                     // An instance of the tier `default` may have been placed in `default_shards` or `cores`.
                     if instance.arbiter || !set.cluster.contains('/') { &instance.tier } else { set.tier() }.to_owned(),
