@@ -71,11 +71,11 @@ impl ShardCoordinator {
         self.core.wait_for_catalog().await
     }
 
-    /// Returns whether the cached catalog has distributed tables, all on shards that a coordinator can reach.
+    /// Returns whether the cached catalog's distributed tables, if it has any, are all on shards that a coordinator can
+    /// reach. A relayed connection could never return, so an instance keeps its clients before the first table is sharded.
     #[doc(hidden)]
     pub fn is_enabled(&self) -> bool {
         self.core.refresh_catalog();
-        let shards = self.core.sets_with_rows();
-        !shards.is_empty() && shards.iter().all(|shard| self.core.coordinators_reach(shard))
+        self.core.sets_with_rows().iter().all(|shard| self.core.coordinators_reach(shard))
     }
 }
