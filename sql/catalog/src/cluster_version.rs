@@ -61,6 +61,7 @@ features! {
     13 RESEARCH_ENGINES "redb and congee"
     13 VIRTUAL_COLUMNS "virtual generated columns"
     13 UPDATE_COUNTS "update counts for xmin on shards"
+    14 FORWARDED_REQUESTS "forwarded statements and commits"
 }
 
 #[derive(Serialize, Deserialize)]

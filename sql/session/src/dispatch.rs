@@ -5,6 +5,7 @@ use std::rc::Rc;
 use cairn_sql_audit::EventKind;
 use cairn_sql_binder::tree::Statement;
 use cairn_sql_commands::authorize::authorize;
+use cairn_sql_distributed::query::routed;
 use cairn_sql_exec::audit::record_statement;
 use cairn_sql_exec::auth::table_owner;
 use cairn_sql_exec::backend::Backend;
@@ -12,6 +13,7 @@ use cairn_sql_exec::client::{Client, Severity};
 use cairn_sql_exec::client_ref::ClientRef;
 use cairn_sql_exec::execute::statements::{Completed, ResultOptions};
 use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::pipeline::{self, Site, StatementContext};
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::plan::revalidate;
@@ -26,7 +28,43 @@ use crate::state::SessionStateExt;
 use crate::{audit, utility};
 
 /// Runs a statement. The caller reports the result to the client, and calls `statement_failed` on an error.
-pub(crate) async fn run(
+pub(crate) fn start<'a>(
+    backend: &'a mut Backend,
+    prepared: Rc<Prepared>,
+    params: &'a [Datum],
+    options: ResultOptions<'a>,
+    mut client: ClientRef<'a>,
+) -> BoxFuture<'a, Result<Completed, Failure>> {
+    // The first statement of a trigger or routine may take its session to another core: see `admit_nested`.
+    let may_route = backend.core.site() == Site::Coordinator
+        && (!backend.output_control().is_held || backend.remote.has_participants(backend));
+    match if may_route { routed::begin(backend, &prepared, params, options) } else { Ok(None) } {
+        Ok(None) => start_general(backend, prepared, params, options, client),
+        Ok(Some(route)) => {
+            debug_assert!(
+                prepared.statement().is_some_and(|bound| check_allowed(backend, &prepared, bound).is_ok()),
+                "the routed path has ignored authorization"
+            );
+            routed::run(backend, route, prepared, (params, options), client)
+        }
+        Err(error) => {
+            Box::pin(std::future::ready(pipeline::conclude(backend, &prepared, Err(error.into()), &mut client)))
+        }
+    }
+}
+
+#[inline(never)]
+fn start_general<'a>(
+    backend: &'a mut Backend,
+    prepared: Rc<Prepared>,
+    params: &'a [Datum],
+    options: ResultOptions<'a>,
+    client: ClientRef<'a>,
+) -> BoxFuture<'a, Result<Completed, Failure>> {
+    Box::pin(run(backend, prepared, params, options, client))
+}
+
+async fn run(
     backend: &mut Backend,
     mut prepared: Rc<Prepared>,
     params: &[Datum],

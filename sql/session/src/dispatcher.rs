@@ -220,7 +220,7 @@ impl Dispatcher for SessionDispatcher {
         options: ResultOptions<'a>,
         client: ClientRef<'a>,
     ) -> BoxFuture<'a, Result<Completed, Failure>> {
-        Box::pin(dispatch::run(backend, prepared, params, options, client))
+        dispatch::start(backend, prepared, params, options, client)
     }
 
     fn close_transaction_portals(&self, backend: &mut Backend) {

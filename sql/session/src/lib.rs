@@ -83,6 +83,8 @@ pub use cairn_sql_catalog::system::cluster::{
 };
 #[doc(hidden)]
 pub use cairn_sql_catalog::system::health::{HealthProblem, HealthReport};
+#[doc(hidden)]
+pub use cairn_sql_distributed::participant::forwarded;
 pub use cairn_sql_distributed::query::fast_path::FastPathOutcome;
 pub use cairn_sql_distributed::transaction::backup_point::BackupPoint;
 #[doc(hidden)]

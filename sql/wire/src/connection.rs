@@ -18,11 +18,12 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use cairn_sql_protocol::backend::{self, TransactionStatus};
-use cairn_sql_protocol::frontend::{self, ProtocolError};
+use cairn_sql_protocol::frontend::{self, ProtocolError, Values};
+use cairn_sql_session::forwarded::{self, Served};
 use cairn_sql_session::lending::{LoanSlot, is_lendable};
 use cairn_sql_session::replication::{ReplicationConnection, connect};
 use cairn_sql_session::{CancelFlag, FailedMessage, Severity, Termination};
-use cairn_sql_session::{ConnectInfo, Core, Failure, Origin, Session};
+use cairn_sql_session::{ConnectInfo, Core, Failure, Origin, Session, Tag};
 use cairn_sql_types::{SqlError, SqlState};
 #[cfg(not(target_family = "wasm"))]
 use tokio_rustls::TlsAcceptor;
@@ -30,7 +31,7 @@ use tokio_rustls::TlsAcceptor;
 use self::accepted::DelegateHandle;
 pub(crate) use self::delegate::serve_delegate;
 use self::lending::Lending;
-use self::messages::{audit_error, call, long};
+use self::messages::{audit_error, call, forwarded_arguments, long};
 pub(crate) use self::moves::{ConnectionImage, MovingConnection, ParticipantHost, serve_open_participant};
 use crate::ErasedFuture;
 use crate::auth::{Admission, Auth, Binding};
@@ -545,12 +546,31 @@ impl Connection {
     }
 
     async fn call(&mut self, message: &[u8]) -> Result<(), ConnectionError> {
+        if let Some(arguments) = forwarded_arguments(&mut self.session, message) {
+            return self.serve_forwarded(arguments).await;
+        }
         let mut responses = Responses::new(&mut self.buffered, &self.session);
         match call(&mut self.session, message, &mut responses).await {
             Ok(result) => backend::function_call_response(&mut self.buffered.output, result.as_deref()),
             Err(failure) => self.report_outcome(Err(failure))?,
         }
         self.ready();
+        Ok(())
+    }
+
+    /// Answers a coordinator's forwarded request. As after Execute, an error skips the messages up to Sync.
+    async fn serve_forwarded(&mut self, arguments: Values<'_>) -> Result<(), ConnectionError> {
+        let mut responses = Responses::new(&mut self.buffered, &self.session);
+        let Served { clock, outcome } = forwarded::serve(self.session.backend_mut(), arguments, &mut responses).await;
+        let out = &mut self.buffered.output;
+        if let Some(clock) = clock {
+            backend::function_call_response(out, Some(&clock.to_be_bytes()));
+        }
+        self.skipping = outcome.is_err();
+        match outcome.as_ref().map(Tag::parts) {
+            Ok((words, rows)) => backend::command_complete(out, words, rows),
+            Err(_) => self.report_outcome(outcome.map(drop))?,
+        }
         Ok(())
     }
 

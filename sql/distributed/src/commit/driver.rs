@@ -303,7 +303,7 @@ impl TwoPhaseCommit {
 /// Prepares one participant. `failure` keeps the first error.
 async fn ask_for_vote(part: &mut Participant, query: &str, vote: &Cell<Vote>, failure: &Cell<Option<SqlError>>) {
     part.remote.count(ShardCounter::Prepares);
-    match messages::send(&mut part.remote, &part.replica_set, query).await {
+    match messages::send_to_participant(part, query).await {
         Ok(at) => vote.set(Vote::Prepared(at)),
         Err(error) => {
             if !part.remote.in_flight && error.state() != SqlState::STATEMENT_COMPLETION_UNKNOWN {
@@ -318,7 +318,7 @@ async fn ask_for_vote(part: &mut Participant, query: &str, vote: &Cell<Vote>, fa
 async fn send_decision(core: &Rc<Core>, part: &mut Participant, request: &Request) -> Option<Status> {
     if !part.remote.in_flight {
         let query = request.to_query();
-        let reply = core.timeout(REQUEST_TIMEOUT, messages::send(&mut part.remote, &part.replica_set, &query)).await;
+        let reply = core.timeout(REQUEST_TIMEOUT, messages::send_to_participant(part, &query)).await;
         if let Ok(Ok(status)) = reply {
             return Some(status);
         }

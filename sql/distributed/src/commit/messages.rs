@@ -20,7 +20,7 @@ use crate::commit::rules::Outcome;
 use crate::commit::shard;
 use crate::participant::connection::RemoteSession;
 use crate::participant::cursor_rows::CursorRequest;
-use crate::participant::pool::unreachable_error;
+use crate::participant::pool::{Participant, unreachable_error};
 use crate::query::workers::participant::WorkerRequest;
 use crate::schema::index_build::BuildRequest;
 use crate::state::CoreStateExt;
@@ -130,6 +130,19 @@ pub(crate) async fn send<T: DeserializeOwned>(
         _ => error,
     })?;
     decode(rows.last().and_then(|row| row.first()?.as_deref()).unwrap_or_default())
+}
+
+/// Like [`send`], for a prepare or a decision on a transaction's own participant.
+pub(crate) async fn send_to_participant<T: DeserializeOwned>(
+    participant: &mut Participant,
+    query: &str,
+) -> Result<T, SqlError> {
+    if !participant.remote.can_forward() {
+        return send(&mut participant.remote, &participant.replica_set, query).await;
+    }
+    let rows = participant.remote.forward_command(query).await?;
+    let reply: &[u8] = rows.last().and_then(|row| row.first()?.as_deref()).unwrap_or_default();
+    decode(std::str::from_utf8(reply).unwrap_or_default())
 }
 
 /// Sessions for requests outside any transaction. One per shard stays open.

@@ -109,13 +109,22 @@ pub fn respond<'a>(
     mut client: ClientRef<'a>,
 ) -> BoxFuture<'a, Result<(), SqlError>> {
     crate::platform::needs_shards(async move {
-        let row = [Datum::text(serve(backend, query).await?.as_str())];
-        let columns = [OutputColumn { name: "reply".into(), ty: TypeId::TEXT.into(), source: None }];
-        backend
-            .with_eval_context(|context| client.row(context, &columns, &Formats::default(), &RowView::values(&row)))?;
-        client.command_complete(&Tag::rows("SELECT", 1));
+        let tag: Tag = send_reply(backend, query, &mut client).await?;
+        client.command_complete(&tag);
         Ok(())
     })
+}
+
+/// Like [`respond`], but returns the command tag.
+pub(crate) async fn send_reply(
+    backend: &mut Backend,
+    query: &str,
+    client: &mut ClientRef<'_>,
+) -> Result<Tag, SqlError> {
+    let row = [Datum::text(serve(backend, query).await?.as_str())];
+    let columns = [OutputColumn { name: "reply".into(), ty: TypeId::TEXT.into(), source: None }];
+    backend.with_eval_context(|context| client.row(context, &columns, &Formats::default(), &RowView::values(&row)))?;
+    Ok(Tag::rows("SELECT", 1))
 }
 
 /// Serves a request, and returns the reply.

@@ -3,6 +3,7 @@
 //!
 //! A remote session that is dropped with a request in flight cancels that request.
 
+use std::borrow::Cow;
 use std::fmt::Display;
 use std::io::ErrorKind;
 use std::rc::Rc;
@@ -15,17 +16,20 @@ use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::core::Core;
 use cairn_sql_exec::core::replica_sets::PeerConnection;
 use cairn_sql_exec::failure::serialization_failure;
+use cairn_sql_exec::tag::Tag;
 use cairn_sql_protocol::backend::{bare, message, text};
-use cairn_sql_types::error_cause::{
-    CAUSE_FIELD, CAUSE_PARAMETER, CONFLICT_FIELD, Cause, ConflictingTable, Violation, ViolationKind,
-};
-use cairn_sql_types::{SqlError, SqlState, TypeId};
+use cairn_sql_types::error_cause::CAUSE_PARAMETER;
+use cairn_sql_types::{Datum, SqlError, SqlState, TypeId};
 use futures::FutureExt;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
 use crate::constraints::capture::CAPTURE_SETTING;
+use crate::participant::forwarded::{self, COMMIT, Header, StatementHeader};
 use crate::participant::local::{LocalSession, Reply, Request, ShardSession};
-use crate::participant::setup::{SETUP_NAME, SentTexts, Step};
+use crate::participant::replies::{
+    HEADER_BYTES, WholeReply, invalid_message, parse_cstring, parse_data_row, parse_error_response, whole_message,
+};
+use crate::participant::setup::{SETUP_NAME, SentTexts, Step, parse_name};
 use crate::transaction::clock_steps::CarriedClock;
 
 /// Number of rows requested per Execute message.
@@ -76,10 +80,14 @@ pub(crate) struct RemoteSession {
     texts: SentTexts,
     /// `None` if the shard shares the clock of this process.
     pub(crate) clock: Option<CarriedClock>,
+    /// The shard runs in this process, and therefore the same release.
+    is_in_process: bool,
     /// A transaction block is open, so Sync does not commit.
     in_block: bool,
     /// The execution mode of the running statement.
     mode: ExecutionMode,
+    /// The running statement needs no further Execute.
+    sends_all_rows: bool,
     /// The portal is suspended, and its next rows have not been requested yet.
     has_more: bool,
     /// Number of rows that earlier Execute messages of the statement have returned.
@@ -161,8 +169,10 @@ impl RemoteSession {
             awaits_setup: false,
             texts: SentTexts::default(),
             clock: None,
+            is_in_process: false,
             in_block: false,
             mode: ExecutionMode::Incremental,
+            sends_all_rows: false,
             has_more: false,
             rows_returned: 0,
             process: 0,
@@ -184,14 +194,86 @@ impl RemoteSession {
     /// Counts this session's requests from now on, unless its replica set is an external one. Otherwise they carry clocks.
     pub(crate) fn count_for(&mut self, core: &Core, replica_set: &str) {
         self.counters = core.coordinators_reach(replica_set).then(|| core.cumulative.instance().shard(replica_set));
-        if !core.services.has_shard(replica_set) || core.services.shared_clock().is_none() {
+        self.is_in_process = core.services.has_shard(replica_set) && core.services.shared_clock().is_some();
+        if !self.is_in_process {
             self.carry_clock(core);
         }
     }
 
     /// Returns `false` if the shard has reported a release without this feature, which must be of version 10 or later.
     pub(crate) fn supports(&self, feature: Feature) -> bool {
-        self.clock.as_ref().is_none_or(|clock| clock.version.has(feature))
+        self.clock.as_ref().and_then(|clock| clock.version).is_none_or(|version| version.has(feature))
+    }
+
+    /// Returns whether the shard is known to serve [forwarded] requests. Its first reply shows that.
+    pub(crate) fn can_forward(&self) -> bool {
+        let version = self.clock.as_ref().and_then(|clock| clock.version);
+        !self.is_local() && (self.is_in_process || version.is_some_and(|it| it.has(Feature::FORWARDED_REQUESTS)))
+    }
+
+    /// Like [`Self::start`], as a forwarded request. The shard sends all rows without being asked.
+    pub(crate) fn forward(
+        &mut self,
+        backend: &Backend,
+        (statement, types): (&str, &[TypeId]),
+        params: &[Datum],
+        alone: Option<ExecutionMode>,
+    ) -> Result<(), SqlError> {
+        backend.with_eval_context(|context| {
+            let ((number, text), eval) = (self.texts.abbreviate(statement), &backend.settings.decoded().eval);
+            let (times, oids) = ((eval.statement_start, eval.transaction_start), types.iter().map(|ty| ty.0).collect());
+            let header = StatementHeader { number, types: oids, times, alone: alone.is_some() };
+            self.queue_forwarded(Some(header), text, types.len(), |out| {
+                types.iter().zip(params).for_each(|(ty, value)| forwarded::put_value(out, context, *ty, value));
+            });
+            Ok(())
+        })?;
+        (self.mode, self.has_more, self.rows_returned) = (alone.unwrap_or(ExecutionMode::Incremental), false, 0);
+        self.sends_all_rows = true;
+        self.queue_end_of_request();
+        Ok(())
+    }
+
+    /// Sends the queued request, and waits for the start of its reply.
+    pub(crate) async fn wait_for_reply(&mut self) -> Result<(), SqlError> {
+        self.flush().await?;
+        self.connection.fill_buf().await.map(drop).map_err(connection_lost)
+    }
+
+    /// Ends a forwarded statement if it has succeeded and its whole reply has arrived. Otherwise it has no effect.
+    pub(crate) fn take_whole_reply(
+        &mut self,
+        send_row: impl FnMut(&[u8]) -> Result<(), SqlError>,
+    ) -> Result<Option<Tag>, SqlError> {
+        let Some(reply) = WholeReply::parse(self.connection.buffer()) else { return Ok(None) };
+        self.clock.iter().for_each(|clock| clock.receive_forwarded(reply.clock));
+        (self.awaits_setup, self.in_flight, self.in_block) = (false, false, reply.in_block);
+        let sent = reply.rows().try_for_each(send_row);
+        let WholeReply { tag, bytes, .. } = reply;
+        self.connection.consume(bytes);
+        sent.map(|()| Some(tag))
+    }
+
+    /// Like [`Self::command`], for `COMMIT` and the requests of the commit protocol.
+    pub(crate) async fn forward_command(&mut self, command: &str) -> Result<Vec<RawRow>, SqlError> {
+        self.queue_forwarded(None, command, 0, |_| {});
+        bare(&mut self.output, b'S');
+        self.read_until_ready().await
+    }
+
+    fn queue_forwarded(
+        &mut self,
+        statement: Option<StatementHeader>,
+        text: &str,
+        count: usize,
+        params: impl FnOnce(&mut Vec<u8>),
+    ) {
+        debug_assert!(self.can_forward(), "an earlier release would look for a function");
+        let (clock, steps) = (self.clock.as_ref().map(CarriedClock::now), Cow::Borrowed(&self.steps[..]));
+        forwarded::put_request(&mut self.output, &Header { clock, steps, statement }, text, count, params);
+        // With the request in flight, `flush` adds no step for the clock.
+        (self.awaits_setup, self.in_flight) = (!self.steps.is_empty(), true);
+        self.steps.clear();
     }
 
     /// Makes requests and replies carry the clock of their sender.
@@ -265,9 +347,10 @@ impl RemoteSession {
             return;
         }
         (self.mode, self.has_more, self.rows_returned) = (mode, false, 0);
-        let (out, (name, statement)) = (&mut self.output, self.texts.abbreviate(statement));
+        self.sends_all_rows = mode == ExecutionMode::Autocommit;
+        let (out, (number, statement)) = (&mut self.output, self.texts.abbreviate(statement));
         message(out, b'P', |out| {
-            text(out, &name);
+            text(out, &parse_name(number));
             text(out, statement);
             out.extend_from_slice(&(types.len() as u16).to_be_bytes());
             types.iter().for_each(|ty| out.extend_from_slice(&ty.0.to_be_bytes()));
@@ -294,7 +377,8 @@ impl RemoteSession {
     pub(crate) async fn commit(&mut self) -> Result<(), SqlError> {
         match self.in_block {
             _ if self.is_local() => return self.call(Request::Commit).await.map(drop),
-            true => message(&mut self.output, b'Q', |out| text(out, "COMMIT")),
+            _ if self.can_forward() => return self.forward_command(COMMIT).await.map(drop),
+            true => message(&mut self.output, b'Q', |out| text(out, COMMIT)),
             false => bare(&mut self.output, b'S'),
         }
         self.read_until_ready().await.map(drop)
@@ -366,11 +450,15 @@ impl RemoteSession {
     }
 
     fn queue_execute(&mut self) {
-        let most = if self.mode == ExecutionMode::Autocommit { 0 } else { FETCH_ROWS };
+        let most = if self.sends_all_rows { 0 } else { FETCH_ROWS };
         message(&mut self.output, b'E', |out| {
             out.push(0);
             out.extend_from_slice(&most.to_be_bytes());
         });
+        self.queue_end_of_request();
+    }
+
+    fn queue_end_of_request(&mut self) {
         let then = if self.syncs() { b'S' } else { b'H' };
         bare(&mut self.output, then);
     }
@@ -399,7 +487,7 @@ impl RemoteSession {
         loop {
             let (kind, body) = self.read_message().await?;
             match kind {
-                b'D' if self.mode == ExecutionMode::Autocommit && rows.len() + 1 == FETCH_ROWS as usize => {
+                b'D' if self.sends_all_rows && rows.len() + 1 == FETCH_ROWS as usize => {
                     rows.push(parse_data_row(&body)?);
                     return Ok(RowBatch { rows, tag: None });
                 }
@@ -516,15 +604,20 @@ impl RemoteSession {
     }
 
     async fn read_message(&mut self) -> Result<(u8, Vec<u8>), SqlError> {
-        let kind = self.connection.read_u8().await.map_err(connection_lost)?;
-        let length = self.connection.read_u32().await.map_err(connection_lost)? as usize;
-        if !(4..=MESSAGE_BYTES_MAX).contains(&length) {
-            return Err(invalid_message());
-        }
-        let mut body = Vec::new();
-        let read =
-            (&mut self.connection).take(length as u64 - 4).read_to_end(&mut body).await.map_err(connection_lost)?;
+        let buffered: &[u8] = self.connection.fill_buf().await.map_err(connection_lost)?;
+        let (kind, body) = match whole_message(buffered) {
+            Some((kind, body)) => {
+                let body: Vec<u8> = body.to_vec();
+                self.connection.consume(HEADER_BYTES + body.len());
+                (kind, body)
+            }
+            None => Box::pin(self.read_in_pieces()).await?,
+        };
         match kind {
+            b'V' => {
+                self.clock.iter().for_each(|clock| clock.receive_forwarded(&body));
+                self.awaits_setup = false;
+            }
             b'S' if let Some(clock) = &mut self.clock => clock.receive(&body),
             b'1' => self.awaits_setup = false,
             // The request stays in flight, so the session is discarded.
@@ -544,6 +637,18 @@ impl RemoteSession {
         {
             self.change_reports.push(parse_cstring(report));
         }
+        Ok((kind, body))
+    }
+
+    async fn read_in_pieces(&mut self) -> Result<(u8, Vec<u8>), SqlError> {
+        let kind = self.connection.read_u8().await.map_err(connection_lost)?;
+        let length = self.connection.read_u32().await.map_err(connection_lost)? as usize;
+        if !(4..=MESSAGE_BYTES_MAX).contains(&length) {
+            return Err(invalid_message());
+        }
+        let mut body = Vec::new();
+        let read =
+            (&mut self.connection).take(length as u64 - 4).read_to_end(&mut body).await.map_err(connection_lost)?;
         if read == length - 4 { Ok((kind, body)) } else { Err(connection_lost(ErrorKind::UnexpectedEof)) }
     }
 }
@@ -621,64 +726,4 @@ pub enum DetachedSession {
 /// Returns the 40001 error for a lost connection and remote session. A retry may reach a new leader.
 pub(super) fn connection_lost(reason: impl Display) -> SqlError {
     serialization_failure(format!("the connection to a replica set was lost: {reason}"))
-}
-
-fn invalid_message() -> SqlError {
-    SqlError::new(SqlState::PROTOCOL_VIOLATION, "invalid protocol message from a replica set")
-}
-
-fn parse_data_row(body: &[u8]) -> Result<RawRow, SqlError> {
-    let (count, mut rest) = body.split_first_chunk().ok_or_else(invalid_message)?;
-    let mut row = Vec::new();
-    for _ in 0..u16::from_be_bytes(*count) {
-        let (length, behind) = rest.split_first_chunk().ok_or_else(invalid_message)?;
-        rest = behind;
-        row.push(match usize::try_from(i32::from_be_bytes(*length)) {
-            Ok(length) => {
-                let (value, behind) = rest.split_at_checked(length).ok_or_else(invalid_message)?;
-                rest = behind;
-                Some(value.to_vec())
-            }
-            Err(_) => None,
-        });
-    }
-    Ok(row)
-}
-
-fn parse_cstring(body: &[u8]) -> String {
-    String::from_utf8_lossy(body.strip_suffix(&[0]).unwrap_or(body)).into_owned()
-}
-
-/// Parses an ErrorResponse.
-fn parse_error_response(body: &[u8]) -> SqlError {
-    let (mut error, mut cause) = (SqlError::new(SqlState::INTERNAL_ERROR, ""), None);
-    for field in body.split(|byte| *byte == 0) {
-        let Some((code, value)) = field.split_first() else { continue };
-        let value = String::from_utf8_lossy(value).into_owned();
-        let fields = error.fields_mut();
-        match code {
-            b'S' => fields.fatal = value == "FATAL",
-            b'C' => fields.state = value.as_bytes().try_into().map_or(fields.state, SqlState),
-            b'M' => fields.message = value,
-            b'D' => fields.detail = Some(value),
-            b'H' => fields.hint = Some(value),
-            b's' => fields.schema = Some(value),
-            b't' => fields.table = Some(value),
-            b'c' => fields.column = Some(value),
-            b'd' => fields.data_type = Some(value),
-            b'n' => fields.constraint = Some(value),
-            &CAUSE_FIELD => cause = Cause::decode(&value),
-            &CONFLICT_FIELD => error.set_conflicting_table(ConflictingTable::decode(&value)),
-            _ => {}
-        }
-    }
-    // An earlier release sends no cause, but its DETAIL may show values.
-    let fields = error.fields();
-    let may_show_values = fields.detail.is_some() && (fields.table.is_some() || fields.state.as_str() == "44000");
-    let unknown = || Cause::Violation(Violation { kind: ViolationKind::Unknown, values: Vec::new() });
-    match cause.or_else(|| may_show_values.then(unknown)) {
-        Some(Cause::Conflict) => error.with_cause(Cause::Conflict).isolation_conflict(),
-        Some(cause) => error.with_cause(cause.for_coordinator()),
-        None => error,
-    }
 }

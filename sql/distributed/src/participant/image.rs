@@ -13,7 +13,7 @@ use crate::constraints::foreign_keys::DeferredCheck;
 use crate::participant::connection::RemoteSession;
 use crate::participant::pool::{DistributedState, Participant};
 use crate::participant::savepoints::{ConstraintModeChange, SavepointsImage};
-use crate::participant::settings::{SentSettings, Setting};
+use crate::participant::settings::Setting;
 use crate::participant::setup::Step;
 
 /// The state of a transaction apart from its participants and its snapshot.
@@ -99,8 +99,8 @@ pub(crate) fn restore_image(
         let mut participant = Participant::new(&image.shard, remote, core.removal_flag(&image.shard));
         participant.begin();
         image.steps.into_iter().for_each(|step| participant.remote.defer(step));
-        participant.settings =
-            SentSettings { standard: image.standard_settings.into(), variable: image.variable_settings, client: None };
+        (participant.settings.standard, participant.settings.variable) =
+            (image.standard_settings.into(), image.variable_settings);
         participant.savepoints = image.savepoints.restore(savepoints_of(transaction));
         (participant.newest, participant.has_work) = (Timestamp(image.newest), image.has_work);
         match is_serializable_block(transaction) {

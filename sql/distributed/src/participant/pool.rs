@@ -38,6 +38,7 @@ use crate::query::workers::participant::Worker;
 use crate::schema::index_build::BuildState;
 use crate::state::{CoreStateExt, RemoteStateExt};
 use crate::transaction::clock_steps::ClockStep;
+use crate::transaction::deadlock::SlowWaits;
 use crate::transaction::query_snapshot::{self, QuerySnapshot, SerializableQuery};
 use crate::transaction::snapshot::{SnapshotMode, SnapshotRef, SnapshotRegistration};
 use crate::transaction::{history_limits, recovery};
@@ -115,6 +116,7 @@ pub(crate) struct DistributedState {
     /// The move cursors that the running statement has locked.
     pub(crate) cursors: LockedCursors,
     pub(crate) fetch_budget: FetchBudget,
+    pub(crate) slow_waits: SlowWaits,
     /// In a participant session: its worker for the coordinator's running query.
     pub(crate) worker: Option<Worker>,
     /// The transaction's concurrent index build.
@@ -438,13 +440,10 @@ pub(crate) async fn acquire_participant(
 
 /// Returns a remote session after its statement, and collects its row-change reports.
 pub(crate) fn release_participant(state: &mut DistributedState, mut participant: Participant) {
-    let (replica_set, deletes) = (participant.replica_set.clone(), state.may_delete);
-    let report = participant.remote.change_reports.drain(..).map(|report| ChangeReport {
-        replica_set: replica_set.clone(),
-        payload: report,
-        deletes,
-    });
-    state.change_reports.extend(report);
+    for payload in std::mem::take(&mut participant.remote.change_reports) {
+        let replica_set = participant.replica_set.clone();
+        state.change_reports.push(ChangeReport { replica_set, payload, deletes: state.may_delete });
+    }
     state.put_back(participant);
 }
 
@@ -455,7 +454,9 @@ async fn connect_participant(
     replica_set: &Arc<str>,
     deadline: Option<Instant>,
 ) -> Result<Participant, SqlError> {
-    backend.interruptible(deadline, recovery::verify_replica_set(&backend.core, replica_set)).await??;
+    if !recovery::is_verified(&backend.core, replica_set) {
+        Box::pin(backend.interruptible(deadline, recovery::verify_replica_set(&backend.core, replica_set))).await??;
+    }
     let state = backend.remote_state.get_mut();
     // A session that was closed while idle is replaced without an error.
     let is_there = |participant: &mut Participant| !participant.removal.is_set() && participant.remote.is_open();

@@ -11,6 +11,7 @@ use cairn_sql_binder::{BindSettings, Binder};
 use cairn_sql_catalog::hidden_rows::{BarrierReads, FILTERS_SETTING, PARTICIPANT_FILTERS_SETTING};
 use cairn_sql_exec::auth::current_role::current_user;
 use cairn_sql_exec::backend::Backend;
+use cairn_sql_exec::lease::fence::VERSION_SETTING;
 use cairn_sql_exec::moved_rows::{BULK_LOAD, MOVED_ROWS, MovingRows};
 use cairn_sql_exec::quota::{MEMORY_BUDGET, participant_memory_budget};
 use cairn_sql_exec::settings::{FORWARDED, FORWARDED_IF_SET};
@@ -22,7 +23,7 @@ use crate::constraints::cross_shard;
 use crate::participant::connection::RemoteSession;
 use crate::participant::pool::Participant;
 use crate::participant::setup::Step;
-use crate::state::RemoteStateExt;
+use crate::state::{CoreStateExt, RemoteStateExt};
 
 /// The name and the value of a setting.
 pub(crate) type Setting = (String, String);
@@ -33,6 +34,8 @@ pub(crate) struct SentSettings {
     pub(crate) standard: Rc<[Setting]>,
     pub(crate) variable: Vec<Setting>,
     pub(crate) client: Option<i32>,
+    /// Set if `variable` holds nothing but this result of `fence_version`.
+    pub(crate) only_fence: Option<Option<u64>>,
 }
 
 /// A client's standard settings, with everything that they depend on.
@@ -48,7 +51,7 @@ pub(crate) struct StandardSettings {
 /// Gives a remote session the client's settings, with its next request.
 pub(crate) fn sync_settings(backend: &mut Backend, participant: &mut Participant) -> Result<(), SqlError> {
     let Participant { replica_set, remote, settings: sent, .. } = participant;
-    let (standard, internal) = (standard_settings(backend)?, variable_settings(backend, replica_set)?);
+    let (standard, mut internal) = (standard_settings(backend)?, variable_settings(backend, replica_set)?);
     if sent.client.replace(backend.process) != Some(backend.process) {
         remote.defer(Step::Client(backend.process));
     }
@@ -59,6 +62,13 @@ pub(crate) fn sync_settings(backend: &mut Backend, participant: &mut Participant
     let custom = backend.settings.custom();
     // This comes last, because the client can set a custom parameter of the same name.
     let filters = (!allows_filters(backend)).then_some((PARTICIPANT_FILTERS_SETTING, "off"));
+    let fence: Option<u64> = table_locks::fence_version(backend)?;
+    let only_fence = (internal.is_empty() && custom.is_empty() && filters.is_none()).then_some(fence);
+    if only_fence.is_some() && only_fence == sent.only_fence {
+        return Ok(());
+    }
+    internal.extend(fence.map(|version| (VERSION_SETTING, version.to_string())));
+    sent.only_fence = only_fence;
     let variable =
         internal.iter().map(|(name, value)| (*name, value.as_str())).chain(custom.iter().copied()).chain(filters);
     if defer_changes(remote, &sent.variable, variable.clone()) {
@@ -112,7 +122,6 @@ fn variable_settings(backend: &mut Backend, replica_set: &str) -> Result<Vec<(&'
     settings.extend(participant_memory_budget(backend).map(|value| (MEMORY_BUDGET, value)));
     let delegated = &backend.remote_state.get().delegated_keys;
     settings.extend((!delegated.is_empty()).then(|| ("cairn.delegated_keys", delegated.clone())));
-    settings.extend(table_locks::fence_setting(backend)?);
     settings.extend(backend.remote_views.participant_setting().map(|(_, value)| ("cairn.views", value)));
     Ok(settings)
 }
@@ -137,7 +146,13 @@ fn standard_settings(backend: &mut Backend) -> Result<Rc<[Setting]>, SqlError> {
     let catalog = backend.catalog();
     let barriers = BarrierReads::of(&catalog);
     let hides_remote_rows = catalog.tables().any(|own| own.is_distributed() && barriers.may_hide_rows(&catalog, own));
-    let known = StandardSettings { stamps, user: user.to_owned(), hides_remote_rows, values: values.into() };
+    // Remote sessions pass from client to client, which then need not compare equal settings.
+    let mut last = backend.core.remote_state.get().last_standard_settings.borrow_mut();
+    if **last != values[..] {
+        *last = values.into();
+    }
+    let known = StandardSettings { stamps, user: user.to_owned(), hides_remote_rows, values: last.clone() };
+    drop(last);
     Ok(backend.remote_state.get_mut().standard_settings.insert(known).values.clone())
 }
 

@@ -21,6 +21,7 @@ use cairn_sql_exec::client_ref::ClientRef;
 use cairn_sql_exec::core::wait_graph;
 use cairn_sql_exec::execute::statements::ResultOptions;
 use cairn_sql_exec::plan::prepare;
+use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::settings::assign;
 use cairn_sql_exec::transaction::replay::holds;
 use cairn_sql_exec::transaction::{control, savepoint};
@@ -39,7 +40,8 @@ pub(super) const SETUP_NAME: &str = "cairn:setup";
 const NUMBERS: usize = 256;
 const NUMBERED_BYTES_MAX: usize = 8 << 10;
 
-/// A change of a participant's state that precedes its next request. Savepoints are named after their positions.
+/// A change of a participant's state that precedes its next request. Savepoints are named after their positions. A
+/// forwarded request encodes a variant by its position, so new ones come last.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Step {
     /// Begins a block in which `now()` is `start`. Its first statement takes the snapshot.
@@ -128,38 +130,65 @@ pub(super) async fn run_commands(backend: &mut Backend, text: &str, client: &mut
 
 /// The coordinator's record of the texts that a remote session stores.
 #[derive(Default)]
-pub(super) struct SentTexts(FxHashMap<Box<str>, Rc<str>>);
+pub(super) struct SentTexts(FxHashMap<Box<str>, usize>);
 
 impl SentTexts {
-    /// Returns the name and the text of the Parse message for a statement.
-    pub(super) fn abbreviate<'t>(&mut self, text: &'t str) -> (Rc<str>, &'t str) {
+    /// Returns the number of a statement, unless it gets none, and the text to send with it.
+    pub(super) fn abbreviate<'t>(&mut self, text: &'t str) -> (Option<usize>, &'t str) {
         if text.is_empty() || text.len() > NUMBERED_BYTES_MAX {
-            return ("".into(), text);
+            return (None, text);
         }
-        if let Some(name) = self.0.get(text) {
-            return (name.clone(), "");
+        if let Some(number) = self.0.get(text) {
+            return (Some(*number), "");
         }
         if self.0.len() == NUMBERS {
             self.0.clear();
         }
-        let name: Rc<str> = format!("{PREFIX}{}", self.0.len()).into();
-        self.0.insert(text.into(), name.clone());
-        (name, text)
+        let number: usize = self.0.len();
+        self.0.insert(text.into(), number);
+        (Some(number), text)
     }
+}
+
+/// Returns the name of the Parse message for a result of [`SentTexts::abbreviate`].
+pub(super) fn parse_name(number: Option<usize>) -> String {
+    number.map_or_else(String::new, |number| format!("{PREFIX}{number}"))
 }
 
 /// The texts that a participant session stores, by number.
 #[derive(Default)]
-pub(crate) struct StoredTexts(FxHashMap<usize, Rc<str>>);
+pub(crate) struct StoredTexts(FxHashMap<usize, StoredText>);
+
+pub(super) struct StoredText {
+    pub(super) text: Rc<str>,
+    /// The plan with which a [forwarded](super::forwarded) request has last run it.
+    pub(super) plan: Option<Rc<Prepared>>,
+}
 
 impl StoredTexts {
-    fn expand(&mut self, name: &str, text: &str) -> Result<Rc<str>, SqlError> {
-        let number = name.strip_prefix(PREFIX).and_then(|number| number.parse::<usize>().ok());
-        let number = number.filter(|number| *number < NUMBERS).ok_or_else(invalid_request)?;
-        if !text.is_empty() {
-            self.0.insert(number, text.into());
+    /// Stores a text, unless it is empty.
+    pub(super) fn store(&mut self, number: usize, text: &str) -> Result<(), SqlError> {
+        if number >= NUMBERS {
+            return Err(invalid_request());
         }
-        self.0.get(&number).cloned().ok_or_else(invalid_request)
+        if !text.is_empty() {
+            self.0.insert(number, StoredText { text: text.into(), plan: None });
+        }
+        Ok(())
+    }
+
+    pub(super) fn get(&self, number: usize) -> Result<&StoredText, SqlError> {
+        self.0.get(&number).ok_or_else(invalid_request)
+    }
+
+    pub(super) fn store_plan(&mut self, number: usize, plan: Rc<Prepared>) {
+        self.0.entry(number).and_modify(|stored| stored.plan = Some(plan));
+    }
+
+    fn expand(&mut self, name: &str, text: &str) -> Result<Rc<str>, SqlError> {
+        let number = name.strip_prefix(PREFIX).and_then(|number| number.parse().ok()).ok_or_else(invalid_request)?;
+        self.store(number, text)?;
+        Ok(self.get(number)?.text.clone())
     }
 }
 
@@ -207,9 +236,9 @@ mod tests {
         let (mut sent, mut stored) = (SentTexts::default(), StoredTexts::default());
         for text in (0..3 * NUMBERS).map(|number| format!("SELECT {}", number % (NUMBERS + 9))) {
             for expected in [text.as_str(), ""] {
-                let (name, message) = sent.abbreviate(&text);
+                let (number, message) = sent.abbreviate(&text);
                 assert_eq!(message, expected);
-                assert_eq!(*stored.expand(&name, message).expect("the text is stored"), *text);
+                assert_eq!(*stored.expand(&parse_name(number), message).expect("the text is stored"), *text);
             }
         }
         assert!(stored.expand("cairn:256", "SELECT").is_err());

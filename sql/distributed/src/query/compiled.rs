@@ -93,9 +93,31 @@ pub(crate) async fn run_compiled(
         }
         _ => return Ok(None),
     };
-    backend.statistics.flag_shards(&backend.core, std::slice::from_ref(&shard));
     // The catalog shard logs its sequence values only at the end of the statement.
     let is_whole = options.alone && !backend.in_block() && matches!(*compiled, Compiled::Unchanged(_));
+    let target = ShardTarget { statement, shard: &shard, params, is_whole };
+    run_on_shard(backend, prepared, target, options, deadline, client).await.map(Some)
+}
+
+/// A compiled statement with its shard and its parameters.
+pub(super) struct ShardTarget<'a> {
+    pub(super) statement: &'a ShardStatement,
+    pub(super) shard: &'a Arc<str>,
+    pub(super) params: &'a [Datum],
+    /// The transaction ends with the statement, which leaves nothing for the coordinator to do.
+    pub(super) is_whole: bool,
+}
+
+/// Runs a statement that has passed [`begin_access`].
+pub(super) async fn run_on_shard(
+    backend: &mut Backend,
+    prepared: &Prepared,
+    ShardTarget { statement, shard, params, is_whole }: ShardTarget<'_>,
+    options: ResultOptions<'_>,
+    deadline: Option<Instant>,
+    client: &mut impl Client,
+) -> Result<Completed, Failure> {
+    backend.statistics.flag_shards(&backend.core, std::slice::from_ref(shard));
     let state = backend.remote_state.get_mut();
     state.is_autocommit = is_whole && pool::has_no_local_work(&backend.state);
     let mode = if is_plain_read(prepared) { ExecutionMode::Autocommit } else { ExecutionMode::Incremental };
@@ -104,11 +126,11 @@ pub(crate) async fn run_compiled(
         Box::pin(coordinator::wait_for_catalog_log(backend, deadline)).await?;
     }
     options.describe_to(prepared, client);
-    statement.run(backend, Execution { shard: &shard, params, options, alone, deadline }, client).await.map(Some)
+    statement.run(backend, Execution { shard, params, options, alone, deadline }, client).await
 }
 
 /// Checks and records what the statement is about to do to its tables.
-fn begin_access(backend: &mut Backend, prepared: &Prepared, statement: &Statement) -> Result<(), Failure> {
+pub(super) fn begin_access(backend: &mut Backend, prepared: &Prepared, statement: &Statement) -> Result<(), Failure> {
     let only_reads = prepared.query().is_some() && !prepared.locks();
     if !only_reads {
         backend.check_tables_writable(command_name(statement), prepared.tables())?;

@@ -17,6 +17,8 @@ pub(crate) mod partial;
 mod partitions;
 pub(crate) mod replicas;
 pub(crate) mod results;
+#[doc(hidden)]
+pub mod routed;
 pub(crate) mod routing;
 pub(crate) mod shard_statement;
 #[doc(hidden)]

@@ -318,8 +318,12 @@ pub(crate) fn decode_rows(
         let width = types.clone().count();
         let row = |row: &RawRow| match row.len() == width {
             true => row.iter().zip(types.clone()).map(value).collect(),
-            false => Err(SqlError::internal("a table has different columns on the replica set that stores it")),
+            false => Err(different_columns_error()),
         };
         rows.iter().map(row).collect()
     })
+}
+
+pub(crate) fn different_columns_error() -> SqlError {
+    SqlError::internal("a table has different columns on the replica set that stores it")
 }

@@ -1,12 +1,15 @@
 //! Statements for one shard that are built once and run many times.
 //!
 //! On the coordinator's own shard, such a statement keeps its plan, takes its parameters as values and writes its rows
-//! straight to the client. Values of user-defined types take the general path, because their type IDs differ there.
+//! straight to the client. Another shard gets it as a [forwarded] request. Values of user-defined types take the general
+//! path, because their type IDs differ there.
 
 use std::cell::RefCell;
+use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Instant;
 
 use cairn_sql_binder::tree::OutputColumn;
@@ -26,18 +29,22 @@ use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_types::{Datum, TypeId};
 
 use crate::participant::connection::ExecutionMode;
+use crate::participant::forwarded;
 use crate::participant::local::LONG_TEXT_BYTES;
 use crate::participant::pool::{self, Participant};
 use crate::query::results::{self, RemoteResult};
 use crate::state::RemoteStateExt;
-use crate::transaction::{coordinator, deadlock};
+use crate::transaction::{coordinator, deadlock, follower_reads};
+
+/// A message has at most 65,535 values, and a forwarded request needs two of its own.
+const PARAMS_MAX: usize = 1 << 15;
 
 /// A statement that no cross-shard constraint depends on.
 pub(crate) struct ShardStatement {
     text: String,
     params: Vec<TypeId>,
     columns: Vec<OutputColumn>,
-    /// Whether a call can replace the encoding of its parameters and rows.
+    /// Whether it can be called or forwarded.
     is_callable: bool,
     /// The statement as bound on the coordinator's own shard.
     plan: RefCell<Option<Rc<Prepared>>>,
@@ -58,7 +65,8 @@ pub(crate) struct Execution<'a> {
 impl ShardStatement {
     pub(crate) fn new(text: String, params: Vec<TypeId>, columns: Vec<OutputColumn>) -> Self {
         let mut types = params.iter().copied().chain(columns.iter().map(|column| column.ty.id));
-        let is_callable = text.len() <= LONG_TEXT_BYTES && !types.any(|ty| ty.is_user_defined());
+        let is_callable =
+            text.len() <= LONG_TEXT_BYTES && params.len() < PARAMS_MAX && !types.any(|ty| ty.is_user_defined());
         Self { text, params, columns, is_callable, plan: RefCell::default() }
     }
 
@@ -91,7 +99,13 @@ impl ShardStatement {
         let participant = pool::acquire_participant(backend, shard, alone.is_some(), deadline).await;
         backend.remote_state.get_mut().skips_capture = false;
         let mut participant = participant?;
-        let called = self.call(backend, &mut participant, execution, client).await;
+        let called = match self.is_callable {
+            true if participant.remote.can_forward() => {
+                self.forward(backend, &mut participant, execution, client).await
+            }
+            true => self.call(backend, &mut participant, execution, client).await,
+            false => Ok(None),
+        };
         participant.remote.read_local_status();
         let mut done = match called.transpose() {
             Some(done) => done,
@@ -99,7 +113,7 @@ impl ShardStatement {
         };
         // Commit last, so that an interruption at any earlier point leaves no change behind.
         if done.is_ok() && alone.is_some() && participant.remote.in_flight {
-            done = coordinator::commit_one_phase(backend, &mut participant, deadline)
+            done = Box::pin(coordinator::commit_one_phase(backend, &mut participant, deadline))
                 .await
                 .map_err(Failure::from)
                 .and(done);
@@ -112,17 +126,44 @@ impl ShardStatement {
         &self,
         backend: &mut Backend,
         participant: &mut Participant,
-        Execution { params, options, alone, deadline, .. }: Execution<'_>,
+        execution @ Execution { params, alone, .. }: Execution<'_>,
         client: &mut impl Client,
     ) -> Result<Completed, Failure> {
         let values = results::encode_values(backend, self.params.iter().copied().zip(params))?;
-        let mode = alone.unwrap_or(ExecutionMode::Incremental);
-        results::queue_remote_statement_with_mode(
-            &backend.catalog(),
-            mode,
-            &mut participant.remote,
-            (&self.text, &values),
-        )?;
+        let (mode, remote) = (alone.unwrap_or(ExecutionMode::Incremental), &mut participant.remote);
+        results::queue_remote_statement_with_mode(&backend.catalog(), mode, remote, (&self.text, &values))?;
+        self.receive(backend, participant, execution, client).await
+    }
+
+    /// Sends a forwarded request. Most replies arrive in one piece, and go to the client from the connection's buffer.
+    async fn forward(
+        &self,
+        backend: &mut Backend,
+        participant: &mut Participant,
+        execution @ Execution { params, options, alone, deadline, .. }: Execution<'_>,
+        client: &mut impl Client,
+    ) -> Result<Option<Completed>, Failure> {
+        participant.remote.forward(backend, (&self.text, &self.params), params, alone)?;
+        if options.rows_max.is_none() || self.columns.is_empty() {
+            let id = [participant.remote_id()];
+            let arrived = deadlock::await_remote(backend, &id, deadline, participant.remote.wait_for_reply()).await?;
+            arrived.map_err(|error| follower_reads::translate_error(&backend.core, error))?;
+            let send_row = |row: &[u8]| forwarded::send_row(backend, &self.columns, options.formats, row, client);
+            if let Some(tag) = participant.remote.take_whole_reply(send_row)? {
+                return Ok(Some(Completed::Tag(tag)));
+            }
+        }
+        Box::pin(self.receive(backend, participant, execution, client)).await.map(Some)
+    }
+
+    /// Passes the rows of the queued statement to the client.
+    async fn receive(
+        &self,
+        backend: &mut Backend,
+        participant: &mut Participant,
+        Execution { options, deadline, .. }: Execution<'_>,
+        client: &mut impl Client,
+    ) -> Result<Completed, Failure> {
         let mut answer = RemoteResult { options, ..RemoteResult::buffered(&self.columns, options.formats) };
         results::forward_remote_rows(backend, participant, &mut answer, deadline, client).await?;
         Ok(answer.finish())
@@ -136,10 +177,8 @@ impl ShardStatement {
         Execution { params, options, alone, deadline, .. }: Execution<'_>,
         client: &mut impl Client,
     ) -> Result<Option<Completed>, Failure> {
-        let id = [participant.remote_id()];
-        let Some((shard, steps)) = participant.remote.local_shard().filter(|_| self.is_callable) else {
-            return Ok(None);
-        };
+        let (replica_set, process) = (&participant.replica_set, participant.remote.process);
+        let Some((shard, steps)) = participant.remote.local_shard() else { return Ok(None) };
         let cancel = shard.backend.cancel.clone();
         begin_statement_on_coordinator(backend, &mut shard.backend);
         // A held statement's rows must not be flushed by its participant.
@@ -153,7 +192,10 @@ impl ShardStatement {
             let done = execute(&mut shard.backend, plan, params, options, client).await;
             shard.end_request(done, false).await.map(Some)
         });
-        match deadlock::await_remote(backend, &id, deadline, &mut work).await {
+        if let Poll::Ready(done) = poll_fn(|context| Poll::Ready(work.as_mut().poll(context))).await {
+            return done;
+        }
+        match Box::pin(deadlock::await_remote(backend, &[(replica_set.clone(), process)], deadline, &mut work)).await {
             Ok(done) => done,
             Err(reason) => {
                 // The participant stays usable, so that ROLLBACK TO can recover the transaction.
@@ -179,7 +221,7 @@ impl ShardStatement {
 }
 
 /// Runs a statement in a participant's backend. A suspended query is finished, because its portal is the coordinator's.
-async fn execute(
+pub(crate) async fn execute(
     shard: &mut Backend,
     plan: Rc<Prepared>,
     params: &[Datum],

@@ -85,9 +85,7 @@ impl ClockStep {
     pub(crate) fn apply(self, backend: &mut Backend) -> Result<(), SqlError> {
         match self {
             Self::Observe(at) => {
-                if !fault!(SnapshotIsNotObserved) {
-                    backend.core.shared_clock().observe(Timestamp(at));
-                }
+                observe(&backend.core, at);
                 timestamps::report_clock(backend, "");
             }
             Self::Pin(from) => {
@@ -171,6 +169,13 @@ impl ClockStep {
     }
 }
 
+/// Raises a shard's clock to that of a coordinator.
+pub(crate) fn observe(core: &Core, at: u64) {
+    if !fault!(SnapshotIsNotObserved) {
+        core.shared_clock().observe(Timestamp(at));
+    }
+}
+
 /// Fixes a participant's snapshot.
 fn read_at(backend: &mut Backend, at: Timestamp, began: Timestamp) -> Result<(), SqlError> {
     fix_snapshot(&backend.core, &mut backend.state, at, began)?;
@@ -215,18 +220,27 @@ fn snapshot_lost_error() -> SqlError {
 pub(crate) struct CarriedClock {
     own: Arc<SharedClock>,
     answer: Vec<u64>,
-    /// The version of the shard's release, from its last report.
-    pub(crate) version: ClusterVersion,
+    /// The version of the shard's release, once it has reported its clock.
+    pub(crate) version: Option<ClusterVersion>,
 }
 
 impl CarriedClock {
     pub(crate) fn new(own: Arc<SharedClock>) -> Self {
-        Self { own, answer: Vec::new(), version: ClusterVersion::CURRENT }
+        Self { own, answer: Vec::new(), version: None }
     }
 
     /// Returns the step that precedes a request.
     pub(crate) fn step(&self) -> Step {
-        Step::Clock(ClockStep::Observe(self.own.now().0))
+        Step::Clock(ClockStep::Observe(self.now()))
+    }
+
+    pub(crate) fn now(&self) -> u64 {
+        self.own.now().0
+    }
+
+    /// Handles the body of the FunctionCallResponse to a forwarded request.
+    pub(crate) fn receive_forwarded(&self, body: &[u8]) {
+        self.own.observe(Timestamp(body.last_chunk().map_or(0, |clock| u64::from_be_bytes(*clock))));
     }
 
     /// Handles the body of a ParameterStatus.
@@ -234,8 +248,8 @@ impl CarriedClock {
         let value = body.strip_prefix(CLOCK_PARAMETER.as_bytes()).and_then(|rest| rest.strip_prefix(&[0]));
         let Some(value) = value.and_then(|value| std::str::from_utf8(value).ok()) else { return };
         let words = || value.split([' ', '\0']);
-        self.version =
-            ClusterVersion(words().find_map(|word| word.strip_prefix(VERSION_PREFIX)?.parse().ok()).unwrap_or(0));
+        let version: Option<u32> = words().find_map(|word| word.strip_prefix(VERSION_PREFIX)?.parse().ok());
+        self.version = Some(ClusterVersion(version.unwrap_or(0)));
         let mut numbers = words().filter_map(|word| word.parse::<u64>().ok());
         self.own.observe(Timestamp(numbers.next().unwrap_or(0)));
         self.answer = numbers.collect();

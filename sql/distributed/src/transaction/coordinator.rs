@@ -18,6 +18,7 @@ use cairn_sql_exec::client_ref::ClientRef;
 use cairn_sql_exec::failure::{Failure, serialization_failure};
 use cairn_sql_exec::layers::BoxFuture;
 use cairn_sql_exec::transaction::locks::table_tag;
+use cairn_sql_exec::transaction::state::ActiveTransaction;
 use cairn_sql_exec::transaction::{control, replay, two_phase};
 use cairn_sql_types::{SqlError, SqlState};
 use cairn_txn::{Shard, SpaceId, TableLockMode, TableLockTag, Txn};
@@ -47,9 +48,8 @@ async fn commit_distributed(backend: &mut Backend, client: &mut impl Client) -> 
         return Err(serialization_failure(message).detail("The connection to a participant was lost."));
     }
     let state = backend.remote_state.get_mut();
-    let (parts, others) =
-        std::mem::take(&mut state.participants).into_iter().partition(|participant| participant.is_enlisted);
-    state.participants = others;
+    let mut parts: Vec<Participant> = std::mem::take(&mut state.participants);
+    state.participants.extend(parts.extract_if(.., |participant| !participant.is_enlisted));
     let done = commit_participants(backend, parts, client).await;
     if done.is_err() {
         // Abort whatever has not committed.
@@ -69,7 +69,7 @@ async fn commit_participants(
     if (only_reads || !checks_reads) && parts.iter().any(|part| !part.has_work) {
         // Commit the participants that have only read: the outcome does not depend on them.
         let mut asked: Vec<Participant> = parts.extract_if(.., |part| !part.has_work).collect();
-        deadlock::commit_readers(backend, &mut asked, deadline).await?;
+        Box::pin(deadlock::commit_readers(backend, &mut asked, deadline)).await?;
         asked.iter_mut().for_each(|part| part.is_enlisted = false);
         backend.remote_state.get_mut().participants.extend(asked);
     }
@@ -80,7 +80,7 @@ async fn commit_participants(
         assert!(only_reads || parts.len() <= 1, "several writers cannot commit atomically in one phase");
         for mut part in parts {
             let done = match only_reads {
-                true => deadlock::commit_readers(backend, std::slice::from_mut(&mut part), deadline).await,
+                true => Box::pin(deadlock::commit_readers(backend, std::slice::from_mut(&mut part), deadline)).await,
                 false => commit_one_phase(backend, &mut part, deadline).await,
             };
             // The session can be reused after a serialization failure too.
@@ -305,17 +305,22 @@ fn full_scan_lock_command(lock: &str, mode: &str) -> String {
     format!("SET LOCAL {ALL_ROWS_SETTING} = 'on'; {lock} IN {mode} MODE; SET LOCAL {ALL_ROWS_SETTING} = 'off'")
 }
 
+/// Runs the deferred checks, and sends the transaction's changes of global tables and extensions.
+async fn finish_deferred_work(backend: &mut Backend) -> Result<(), Failure> {
+    foreign_keys::run_deferred_cross_shard_checks(backend, true, backend.statement_deadline()).await?;
+    global_tables::sync_global_replicas(backend, backend.statement_deadline()).await?;
+    if backend.state.active_ref().is_some_and(|active| active.catalog.is_some()) {
+        Box::pin(extensions::send_uncommitted(backend, true, backend.statement_deadline())).await?;
+    }
+    Ok(())
+}
+
 /// Commits a transaction that may have participants on other replica sets.
 pub(crate) async fn commit_with_participants(backend: &mut Backend, client: &mut impl Client) -> Result<(), SqlError> {
-    let mut settled =
-        match foreign_keys::run_deferred_cross_shard_checks(backend, true, backend.statement_deadline()).await {
-            Ok(()) => global_tables::sync_global_replicas(backend, backend.statement_deadline()).await,
-            failed => failed,
-        };
-    if settled.is_ok() && backend.state.active_ref().is_some_and(|active| active.catalog.is_some()) {
-        settled = Box::pin(extensions::send_uncommitted(backend, true, backend.statement_deadline())).await;
-    }
-    if let Err(failure) = settled {
+    let has_own_part = |active: &ActiveTransaction| active.txn.has_writes() || active.catalog.is_some();
+    if (backend.remote_state.get().count_deferred_checks() > 0 || backend.state.active_ref().is_some_and(has_own_part))
+        && let Err(failure) = Box::pin(finish_deferred_work(backend)).await
+    {
         let failure = redact(backend, None, failure);
         control::abort_transaction(backend, client);
         return Err(failure.into());

@@ -5,16 +5,19 @@
 //! last fails, so there is one victim although several coordinators search. The victim's waits end before it releases
 //! any lock. Otherwise the survivor could reach a shard where the victim still waits for it, and close a second cycle.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Instant;
+use std::task::{Poll, ready};
+use std::time::{Duration, Instant};
 
 use cairn_sql_exec::backend::Backend;
-use cairn_sql_exec::core::Core;
 use cairn_sql_exec::core::activity::SessionActivity;
 use cairn_sql_exec::core::wait_graph::DEADLOCK_TIMEOUT;
 use cairn_sql_exec::core::wait_graph::{self, LockWait};
+use cairn_sql_exec::core::{Core, LocalFuture};
 use cairn_sql_exec::lease::requests::{CatalogReply, CatalogRequest};
 use cairn_sql_types::{SqlError, SqlState};
 use futures::future::{join, join_all};
@@ -22,8 +25,12 @@ use futures::future::{join, join_all};
 use crate::commit::resolver;
 use crate::participant::connection::RowBatch;
 use crate::participant::pool::Participant;
+use crate::state::RemoteStateExt;
 use crate::transaction::follower_reads;
 use crate::transaction::lock_waits::{TIMEOUT, cancel_waits_on, waits_on};
+
+/// The longest time by which the search for a deadlock starts late.
+const SLOW_WAIT: Duration = Duration::from_millis(50);
 
 /// Identifies a remote session by its replica set and its process id.
 pub(crate) type RemoteSessionId = (Arc<str>, i32);
@@ -31,6 +38,29 @@ pub(crate) type RemoteSessionId = (Arc<str>, i32);
 impl Participant {
     pub(crate) fn remote_id(&self) -> RemoteSessionId {
         (self.replica_set.clone(), self.remote.process)
+    }
+}
+
+/// Tells a session's slow waits from the others with one timer. A timer for each wait would cost as much as a statement.
+#[derive(Default)]
+pub(crate) struct SlowWaits(RefCell<Option<LocalFuture<()>>>);
+
+impl SlowWaits {
+    /// Completes within [`SLOW_WAIT`], and for most calls not before the caller has given up.
+    async fn until_slow(&self, core: &Core) {
+        let mut is_first_poll = true;
+        poll_fn(|context| {
+            let (mut timer, mut is_new) = (self.0.borrow_mut(), std::mem::take(&mut is_first_poll));
+            loop {
+                ready!(timer.get_or_insert_with(|| core.sleep(SLOW_WAIT)).as_mut().poll(context));
+                *timer = None;
+                // The timer of an earlier wait may have expired before this one began.
+                if !std::mem::take(&mut is_new) {
+                    return Poll::Ready(());
+                }
+            }
+        })
+        .await;
     }
 }
 
@@ -77,6 +107,7 @@ pub(crate) async fn await_remote<T>(
         biased;
         response = backend.interruptible(deadline, response_future) => response,
         deadlock = async {
+            backend.remote_state.get().slow_waits.until_slow(&backend.core).await;
             Box::pin(detect_distributed_deadlock(&backend.core, backend.process, &backend.activity, remotes)).await
         } => Err(deadlock),
     };

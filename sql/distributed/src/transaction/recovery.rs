@@ -64,6 +64,7 @@ pub(crate) struct Coordinator {
     pub(crate) rebalance_lock: tokio::sync::Mutex<()>,
     pub(crate) rebalancer: Rebalancer,
     pub(crate) idle_sessions: crate::participant::idle::IdleSessions,
+    pub(crate) last_standard_settings: RefCell<Rc<[crate::participant::settings::Setting]>>,
     /// The tables whose replica sets are currently changing their engines, each with its database.
     pub(crate) engine_changes: RefCell<Vec<(Oid, Arc<Table>)>>,
     /// The error of the last rebalancing round, or an empty string.
@@ -108,12 +109,16 @@ pub async fn cluster_id(core: &Core) -> Result<String, SqlError> {
 /// Prepares this core's first use of a replica set: checks that it belongs to this cluster, and on the catalog leader
 /// clears what earlier leaders have left there.
 pub(crate) async fn verify_replica_set(core: &Rc<Core>, replica_set: &str) -> Result<(), SqlError> {
-    let verified = &core.remote_state.get().verified_sets;
-    if !verified.borrow().contains(replica_set) {
+    if !is_verified(core, replica_set) {
         Box::pin(make_first_contact(core, replica_set)).await?;
-        verified.borrow_mut().insert(replica_set.to_owned());
+        core.remote_state.get().verified_sets.borrow_mut().insert(replica_set.to_owned());
     }
     Ok(())
+}
+
+/// Returns whether a replica set has passed [`verify_replica_set`].
+pub(crate) fn is_verified(core: &Core, replica_set: &str) -> bool {
+    core.remote_state.get().verified_sets.borrow().contains(replica_set)
 }
 
 async fn make_first_contact(core: &Rc<Core>, replica_set: &str) -> Result<(), SqlError> {

@@ -18,7 +18,8 @@ use crate::lease::TableId;
 use crate::plan::prepared::Prepared;
 
 /// The participant's setting that carries the version.
-pub(crate) const VERSION_SETTING: &str = "cairn.catalog_version";
+#[doc(hidden)]
+pub const VERSION_SETTING: &str = "cairn.catalog_version";
 
 /// The least version that may use each table, for each of the three weak lock modes.
 #[derive(Default)]

@@ -17,12 +17,15 @@
 //! - The **general** path has all stages, and can wait in each. The session crate implements it, because DDL, utility
 //!   statements and shards need the higher crates.
 //!
-//! The first two are the *fast paths*. They may decline a statement until it has read or written a row.
+//! The first two are the *fast paths*. They may decline a statement until it has read or written a row. On a coordinator,
+//! which has no local tables, the `routed` path takes their place for statements that one shard runs unchanged.
 
 pub(crate) mod admit;
 pub mod batch;
 mod immediate;
 pub(crate) mod point_read;
+#[doc(hidden)]
+pub mod routed;
 mod site;
 
 use std::rc::Rc;

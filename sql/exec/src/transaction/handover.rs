@@ -225,9 +225,17 @@ pub fn begin_statement_on_coordinator(backend: &mut Backend, participant: &mut B
     if let Some(active) = backend.state.active() {
         active.has_run_statement = true;
     }
-    let (own, eval) = (&backend.settings.decoded().eval, participant.settings.eval_mut());
-    (eval.statement_start, eval.transaction_start) = (own.statement_start, own.transaction_start);
-    participant.transaction.pipeline_start = Some(own.transaction_start);
+    let own = &backend.settings.decoded().eval;
+    adopt_times(participant, (own.statement_start, own.transaction_start));
+}
+
+/// Gives a participant's next statement its coordinator's `statement_timestamp()` and `now()`.
+#[doc(hidden)]
+#[inline]
+pub fn adopt_times(participant: &mut Backend, times: (i64, i64)) {
+    let eval = participant.settings.eval_mut();
+    (eval.statement_start, eval.transaction_start) = times;
+    participant.transaction.pipeline_start = Some(times.1);
 }
 
 /// Ends the transaction on a coordinator, after its participant has committed or aborted.

@@ -16,7 +16,7 @@ use cairn_txn::{Access, TableLockMode};
 use crate::backend::Backend;
 use crate::core::Core;
 use crate::lease::cache::{CatalogCache, lock};
-use crate::lease::fence::{VERSION_SETTING, outdated_catalog_error};
+use crate::lease::fence::outdated_catalog_error;
 use crate::lease::grantor;
 pub use crate::lease::lock_lists::LockList;
 use crate::plan::prepared::Prepared;
@@ -158,18 +158,18 @@ pub fn are_open(backend: &Backend, prepared: &Prepared) -> bool {
     }
 }
 
-/// Returns the setting that a participant compares with its fences, if the cluster has leases. The connection to the
-/// participant must be open already. Fails with 40001 if the transaction may have lost its locks.
-pub fn fence_setting(backend: &Backend) -> Result<Option<(&'static str, String)>, SqlError> {
-    let setting = |version: u64| (VERSION_SETTING, version.to_string());
+/// Returns the catalog version that a participant compares with its fences, if the cluster has leases. The connection
+/// to the participant must be open already. Fails with 40001 if the transaction may have lost its locks.
+#[doc(hidden)]
+pub fn fence_version(backend: &Backend) -> Result<Option<u64>, SqlError> {
     let Some(cache) = backend.core.catalog_cache().filter(|cache| cache.is_remote()) else {
-        return Ok(backend.core.grantor.leased_version().map(setting));
+        return Ok(backend.core.grantor.leased_version());
     };
     let version = cache.version.load(Ordering::SeqCst);
     match cache.has_lease(&*backend.core.clock)
         && !backend.transaction.table_locks.as_ref().is_some_and(SessionLocks::has_lapsed)
     {
-        true => Ok(Some(setting(version))),
+        true => Ok(Some(version)),
         false => Err(outdated_catalog_error()),
     }
 }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use cairn_sql_protocol::backend;
-use cairn_sql_protocol::frontend::{self, Bind, Fields, Frame, Frontend, ProtocolError};
-use cairn_sql_session::{Client, FailedMessage, Failure, Format, Formats, Session};
+use cairn_sql_protocol::frontend::{self, Bind, Fields, Frame, Frontend, ProtocolError, Values};
+use cairn_sql_session::{Client, FailedMessage, Failure, Format, Formats, Session, forwarded};
 use cairn_sql_types::{SqlError, SqlState, TypeId};
 
 use crate::responses::describe;
@@ -86,6 +86,12 @@ pub(super) async fn long(session: &mut Session, message: &Arc<Vec<u8>>) -> Resul
         }
         _ => unreachable!("the caller checked the message type"),
     }
+}
+
+/// Returns the arguments of a FunctionCall that is a coordinator's forwarded request.
+pub(super) fn forwarded_arguments<'m>(session: &mut Session, message: &'m [u8]) -> Option<Values<'m>> {
+    let Frontend::FunctionCall(call) = frontend::next(message).ok()??.decode().ok()? else { return None };
+    (call.function == forwarded::FUNCTION && session.backend_mut().is_participant()).then_some(call.arguments)
 }
 
 /// Processes a FunctionCall.

@@ -2,6 +2,7 @@
 
 mod failures;
 mod handovers;
+mod routing;
 mod visibility;
 
 use cairn_tests::{Client, Cluster};
