@@ -12,7 +12,7 @@ use super::conflict::{Outcome, find_conflict};
 use super::operator::WritePlan;
 use super::policies::PolicyChecks;
 use super::references::Event;
-use super::rows::Writer;
+use super::rows::{Writer, split_checks};
 use super::triggers::QueuedTriggers;
 use crate::api::Stop;
 use crate::exec::Context;
@@ -107,10 +107,11 @@ impl RowWriter {
     pub(super) fn insert(&mut self, row: &mut [Datum], cx: &mut Context<'_, '_>) -> Result<Outcome, Stop> {
         let view = cx.state.view;
         let outcome = self.step(cx, |plan, writer, buffers| {
-            writer.prepare_row(row, &plan.checks)?;
+            let (constraints, options) = split_checks(&plan.checks);
+            writer.prepare_row(row, constraints)?;
             let outcome = find_conflict(plan, view, writer, row, buffers)?;
             if outcome == Outcome::Free {
-                writer.insert_row(0, row, buffers)?;
+                writer.insert_proposed_row(row, options, buffers)?;
             }
             Ok(outcome)
         })?;

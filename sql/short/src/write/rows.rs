@@ -22,6 +22,12 @@ use crate::row_ids::{self, RowIds};
 use crate::scratch::WriteBuffers;
 use crate::shape::{Entry, IndexRef, TableShape};
 
+/// Returns the constraints, which apply to proposed rows, and the check options of views, which apply to written ones.
+#[inline]
+pub(super) fn split_checks(checks: &[Check]) -> (&[Check], &[Check]) {
+    checks.split_at(checks.partition_point(|check| !check.view))
+}
+
 /// The write context of a statement.
 pub(crate) struct Writer<'a> {
     pub(crate) shard: &'a mut Shard,
@@ -162,6 +168,20 @@ impl<'a> Writer<'a> {
     pub(crate) fn prepare_row(&self, values: &mut [Datum], checks: &[Check]) -> Result<(), SqlError> {
         self.compute_generated(values)?;
         self.check_new_row(0, values, checks)
+    }
+
+    /// Inserts a proposed row that has no conflict, if it satisfies the check options from [`split_checks`].
+    #[inline]
+    pub(super) fn insert_proposed_row(
+        &mut self,
+        values: &[Datum],
+        options: &[Check],
+        buffers: &mut WriteBuffers,
+    ) -> Result<(), Stop> {
+        if !options.is_empty() {
+            self.conditions(0, options, Source::Values(values))?;
+        }
+        self.insert_row(0, values, buffers)
     }
 
     /// Checks and inserts a row that a referential action has moved to another partition.

@@ -6,7 +6,7 @@ use cairn_sql_types::Datum;
 use cairn_txn::{Blocks, LockMode, ReadView};
 
 use super::conflict;
-use super::rows::Writer;
+use super::rows::{Writer, split_checks};
 use crate::api::{Cells, Done, ExecContext, RowSink, RowView, Stop};
 use crate::eval::{Frame, Source, holds};
 use crate::exec::spans::encode_single;
@@ -133,7 +133,8 @@ fn insert(
     for (column, value) in &plan.values {
         row[*column] = value.eval(&frame)?;
     }
-    writer.prepare_row(&mut row, &plan.checks)?;
+    let (constraints, options) = split_checks(&plan.checks);
+    writer.prepare_row(&mut row, constraints)?;
     let written = match &plan.change {
         SingleChange::Upsert(arbiters, update) if conflicts(arbiters, update.as_ref(), &row, writer, buffers)? => {
             let space = writer.shape(0).table.space;
@@ -142,7 +143,7 @@ fn insert(
             }
             update.as_ref().map_or(Ok(None), |update| update_conflicting(plan, update, &row, writer, buffers))?
         }
-        _ => writer.insert_row(0, &row, buffers).map(|()| Some(RelationCounter::Inserted))?,
+        _ => writer.insert_proposed_row(&row, options, buffers).map(|()| Some(RelationCounter::Inserted))?,
     };
     buffers.values = row;
     Ok(written)

@@ -10,12 +10,11 @@ use super::{ask, charge, set_update_count, state};
 use crate::api::Stop;
 use crate::exec::Context;
 use crate::exec::register::bytes_of;
-use crate::plan::Check;
 use crate::write::conflict;
 use crate::write::operator::WritePlan;
 use crate::write::routing::Router;
 use crate::write::row_writer::RowWriter;
-use crate::write::rows::Writer;
+use crate::write::rows::{Writer, split_checks};
 
 /// The number of attempts for a row whose conflicting row disappears before it is locked.
 const ATTEMPTS_MAX: u32 = 20;
@@ -65,11 +64,6 @@ fn of_insert(plan: &WritePlan, request: RemoteRequest) -> RemoteRequest {
     }
 }
 
-/// Returns the constraints, which apply to proposed rows, and the check options of views, which apply to written ones.
-fn split_checks(plan: &WritePlan) -> (&[Check], &[Check]) {
-    plan.checks.split_at(plan.checks.partition_point(|check| !check.view))
-}
-
 /// Returns whether the operator runs DO UPDATE.
 fn operator_updates(plan: &WritePlan, cx: &mut Context<'_, '_>) -> bool {
     let (remote, table) = (state(cx), &plan.schema.tables[0].shape.table);
@@ -87,7 +81,7 @@ impl Upsert {
         cx: &mut Context<'_, '_>,
     ) -> Result<Option<Box<Self>>, Stop> {
         let key = writer.step(cx, |plan, writer, _| {
-            writer.prepare_remote_row(0, row, split_checks(plan).0)?;
+            writer.prepare_remote_row(0, row, split_checks(&plan.checks).0)?;
             Ok(arbiter_key(plan, writer, row)?)
         })?;
         if key.is_some_and(|key| state(cx).affected.contains(&key)) {
@@ -170,7 +164,7 @@ impl Upsert {
 /// Checks a row that a shard has written, queues its triggers and moves it to the target register.
 fn finish_row(row: &mut Vec<Datum>, writer: &mut RowWriter, cx: &mut Context<'_, '_>) -> Result<(), Stop> {
     let key = writer.step(cx, |plan, writer, _| {
-        writer.prepare_remote_row(0, row, split_checks(plan).1)?;
+        writer.prepare_remote_row(0, row, split_checks(&plan.checks).1)?;
         Ok(arbiter_key(plan, writer, row)?)
     })?;
     state(cx).affected.extend(key);
