@@ -12,6 +12,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::Poll;
 
+use cairn_cluster::hosted::is_expelled;
 use cairn_cluster::{BoxError, RestartNeeded};
 use cairn_sql_analytics::ThreadGroup;
 use cairn_sql_session::LocalFuture;
@@ -200,7 +201,11 @@ async fn serve(
             needed = restart => needed.map(|RestartNeeded| Stop::Restart).map_err(Error::from),
         }
     });
-    let stop = join(stopped).await.inspect_err(|reason| tracing::error!(%reason, "stopping after an error"))?;
+    let stop = join(stopped).await.inspect_err(|reason| match reason {
+        // The cluster moves hosted members by expelling them, and their host needs no repair.
+        Error::Cluster(refusal) if host.is_some() && is_expelled(refusal) => {}
+        _ => tracing::error!(%reason, "stopping after an error"),
+    })?;
     match stop {
         Stop::Requested => {
             attached.hand_over().await;
