@@ -328,7 +328,7 @@ async fn send_decision(core: &Rc<Core>, part: &mut Participant, request: &Reques
 }
 
 fn unknown_outcome_error(reason: &SqlError) -> SqlError {
-    let message = format!("could not roll back distributed transaction: {}", reason.fields().message);
+    let message = format!("could not determine the outcome of distributed transaction: {}", reason.fields().message);
     SqlError::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, message)
         .detail("The transaction may or may not have committed.")
 }
