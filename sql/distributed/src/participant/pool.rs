@@ -14,7 +14,7 @@ use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::core::Core;
 use cairn_sql_exec::core::replica_sets::RemovalFlag;
-use cairn_sql_exec::failure::Failure;
+use cairn_sql_exec::failure::{Failure, serialization_failure};
 use cairn_sql_exec::transaction::replay::holds;
 use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_router::moving::LockedCursors;
@@ -414,6 +414,10 @@ pub(crate) async fn acquire_participant(
     is_detached: bool,
     deadline: Option<Instant>,
 ) -> Result<Participant, SqlError> {
+    // After ROLLBACK TO, a new participant would miss the writes and locks from before the savepoint.
+    if backend.remote_state.get().lost_participant {
+        return Err(lost_participant_error("continue"));
+    }
     if !is_detached && !backend.remote_state.get().only_reads {
         backend.remote_state.get_mut().query_snapshot.begin_write();
     } else if !is_detached {
@@ -436,6 +440,12 @@ pub(crate) async fn acquire_participant(
             Err(error)
         }
     }
+}
+
+#[cold]
+pub(crate) fn lost_participant_error(verb: &str) -> SqlError {
+    serialization_failure(format!("could not {verb} distributed transaction"))
+        .detail("A shard has aborted its part, because a statement there was interrupted or its connection was lost.")
 }
 
 /// Returns a remote session after its statement, and collects its row-change reports.

@@ -44,8 +44,7 @@ pub const ALL_ROWS_SETTING: &str = "cairn_branch.all_rows";
 async fn commit_distributed(backend: &mut Backend, client: &mut impl Client) -> Result<(), SqlError> {
     if backend.remote_state.get().lost_participant {
         control::abort_transaction(backend, client);
-        let message = "could not commit distributed transaction";
-        return Err(serialization_failure(message).detail("The connection to a participant was lost."));
+        return Err(pool::lost_participant_error("commit"));
     }
     let state = backend.remote_state.get_mut();
     let mut parts: Vec<Participant> = std::mem::take(&mut state.participants);

@@ -57,3 +57,33 @@ fn both_shards_answer_the_routed_path_like_the_general_one() {
         assert_eq!(bank.admin.ok("select count(*) from line").text(), "0");
     }
 }
+
+#[test]
+fn a_transaction_never_continues_without_the_writes_of_an_interrupted_shard() {
+    let mut bank = Bank::start(1);
+    bank.admin.ok("create table line (account int, n int, price int, primary key (account, n))
+                   distributed by (account) in tier hot");
+    let mut client = bank.cluster.connect_accepted(1);
+    let mut refused = 0;
+    for id in bank.accounts.clone() {
+        bank.admin.ok(&format!("insert into line values ({id}, 1, 0), ({id}, 2, 0)"));
+        let update = |n: u32| format!("update line set price = 5 where account = {id} and n = {n}");
+        for read in [format!("select sum(price) from line where account = {id}"), "select sum(price) from line".into()]
+        {
+            bank.admin.ok(&format!("begin; {}", update(1)));
+            client.ok(&format!("begin; {}; savepoint s; set local statement_timeout = 200", update(2)));
+            assert_eq!(client.err(&update(1)), "57014");
+            client.ok("rollback to s");
+            match client.query(&read) {
+                Ok(sum) => assert_eq!(sum.text(), "5"),
+                Err(error) => {
+                    assert_eq!(error.code, "40001");
+                    refused += 1;
+                }
+            }
+            client.ok("rollback");
+            bank.admin.ok("rollback");
+        }
+    }
+    assert!(refused >= 2, "one shard is on another instance");
+}
