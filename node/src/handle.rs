@@ -4,7 +4,7 @@
 use std::os::unix::net::UnixStream;
 use std::sync::{Arc, OnceLock};
 
-use cairn_sql_session::{CumulativeStatistics, LocalFuture, prometheus_text};
+use cairn_sql_session::{CumulativeStatistics, LocalFuture, RequestReceiver, prometheus_text};
 use cairn_sql_wire::{ClientAddress, Stream};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -26,14 +26,14 @@ pub struct Handle {
 /// The node's end of a [`Handle`].
 #[derive(Debug)]
 pub struct Inbox {
-    jobs: mpsc::UnboundedReceiver<Job>,
+    jobs: RequestReceiver<Job>,
     statistics: SharedStatistics,
 }
 
 impl Handle {
     /// Creates a handle for a node that has yet to start. The front end given to [`run`](crate::run) serves the inbox.
     pub fn channel() -> (Self, Inbox) {
-        let ((sender, receiver), statistics) = (mpsc::unbounded_channel(), SharedStatistics::default());
+        let ((sender, receiver), statistics) = (RequestReceiver::channel(), SharedStatistics::default());
         (Self { jobs: sender, statistics: statistics.clone() }, Inbox { jobs: receiver, statistics })
     }
 

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use cairn_cluster::BoxError;
 use cairn_config::{AuthMethod, Config};
 use cairn_plugin_host::Plugins;
-use cairn_sql_session::{LocalFuture, ReplicaSetOverview, Services};
+use cairn_sql_session::{LocalFuture, ReplicaSetOverview, RequestReceiver, Services};
 use cairn_sql_wire::Stream;
-use tokio::sync::{Mutex, mpsc};
+use tokio::sync::Mutex;
 
 use crate::context::Primary;
 use crate::instance::Instance;
@@ -25,12 +25,7 @@ const SESSIONS_FOR_EACH: usize = 5;
 const SESSIONS_MORE: usize = 32;
 
 /// Describes the shard with this number, which is one of `count` and serves `calls`.
-pub(crate) fn node(
-    nodes: &NestedNodes,
-    number: usize,
-    count: usize,
-    calls: mpsc::UnboundedReceiver<Call>,
-) -> NestedNode {
+pub(crate) fn node(nodes: &NestedNodes, number: usize, count: usize, calls: RequestReceiver<Call>) -> NestedNode {
     let sessions: usize = SESSIONS_FOR_EACH * nodes.options.config.pg_connections_max + SESSIONS_MORE;
     let config = Config {
         instance_name: format!("{TIER}/{number}"),
@@ -52,11 +47,7 @@ pub(crate) fn node(
 }
 
 /// Serves calls until the database closes the channel.
-async fn serve(
-    instance: Rc<Instance>,
-    clients: Clients,
-    calls: &mut mpsc::UnboundedReceiver<Call>,
-) -> Result<(), BoxError> {
+async fn serve(instance: Rc<Instance>, clients: Clients, calls: &mut RequestReceiver<Call>) -> Result<(), BoxError> {
     let (Some(primary), Some(endpoint)) = (instance.local_primary(), clients.local_endpoint()) else {
         return Err(Error::Config("the shard of a standalone server cannot be replicated".to_owned()).into());
     };

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use cairn_base::seam::{Disk, RealDisk};
 use cairn_config::{Config, DEFAULT_SHARDS, Durability};
-use cairn_sql_session::{Core, LocalFuture, PeerConnection, RemoteTier, ReplicaSetOverview};
+use cairn_sql_session::{Core, LocalFuture, PeerConnection, RemoteTier, ReplicaSetOverview, RequestReceiver};
 use cairn_sql_types::SqlError;
 use cairn_txn::ExportedSnapshot;
 use tokio::io::DuplexStream;
@@ -69,7 +69,7 @@ pub(crate) struct Planned {
     pub(crate) shards: Shards,
     /// The database is new, so `DISTRIBUTED BY` will use the shards without `IN TIER`.
     pub(crate) shards_default_tier: bool,
-    calls: Vec<mpsc::UnboundedReceiver<Call>>,
+    calls: Vec<RequestReceiver<Call>>,
 }
 
 /// Returns the numbers of the shards in a data directory.
@@ -108,7 +108,7 @@ impl Planned {
             check(config)?;
         }
         let handle = |number: usize| {
-            let (calls, receiver) = mpsc::unbounded_channel();
+            let (calls, receiver) = RequestReceiver::channel();
             (Handle { number, name: format!("{TIER}/{number}").into(), is_active: number <= wanted, calls }, receiver)
         };
         let (handles, calls): (Vec<Handle>, _) = numbers.into_iter().map(handle).unzip();

@@ -10,7 +10,7 @@
 
 use cairn_base::LogIndex;
 use cairn_sql_session::direct::{DirectSession, MovingDirectSession};
-use cairn_sql_session::{CancelFlag, ReaderCore, is_move_request};
+use cairn_sql_session::{CancelFlag, ReaderCore, RequestReceiver, is_move_request};
 use cairn_sql_types::footprint;
 use cairn_sql_wire::{Worker, WorkerPool};
 use tokio::sync::{mpsc, oneshot};
@@ -47,7 +47,7 @@ struct Call(Request, oneshot::Sender<Reply>);
 /// A session that arrives at its worker.
 struct Arrival {
     session: MovingDirectSession,
-    calls: mpsc::UnboundedReceiver<Call>,
+    calls: RequestReceiver<Call>,
     back: oneshot::Sender<MovingDirectSession>,
 }
 
@@ -77,11 +77,11 @@ impl WorkerLink {
         resume: impl FnOnce(MovingDirectSession) -> Result<()> + 'static,
     ) -> Visit {
         let arrivals = self.arrivals.get_or_insert_with(|| {
-            let (sender, arrivals) = mpsc::unbounded_channel();
+            let (sender, arrivals) = RequestReceiver::channel();
             self.pool.spawn(move |worker| Box::pin(serve_copy(worker, arrivals)));
             sender
         });
-        let ((sender, calls), (back, returned)) = (mpsc::unbounded_channel(), oneshot::channel());
+        let ((sender, calls), (back, returned)) = (RequestReceiver::channel(), oneshot::channel());
         // If the worker has stopped or has panicked, `back` is dropped.
         drop(arrivals.send(Arrival { session, calls, back }));
         let original = tokio::task::spawn_local(async move {
@@ -112,7 +112,7 @@ impl Visit {
 }
 
 /// Serves the visits of one session, in the same copy.
-async fn serve_copy(worker: Worker, mut arrivals: mpsc::UnboundedReceiver<Arrival>) {
+async fn serve_copy(worker: Worker, mut arrivals: RequestReceiver<Arrival>) {
     let (core, mut copy) = (worker.core(), None::<LocalSession>);
     while let Some(Arrival { mut session, mut calls, back }) = arrivals.recv().await {
         copy = copy.or_else(|| DirectSession::open_copy(core, &session).map(LocalSession::new));
@@ -127,7 +127,7 @@ async fn serve_copy(worker: Worker, mut arrivals: mpsc::UnboundedReceiver<Arriva
     }
 }
 
-async fn serve_calls(core: &ReaderCore, copy: &mut LocalSession, calls: &mut mpsc::UnboundedReceiver<Call>) {
+async fn serve_calls(core: &ReaderCore, copy: &mut LocalSession, calls: &mut RequestReceiver<Call>) {
     loop {
         copy.inner.session.report_idle();
         let call = tokio::select! {

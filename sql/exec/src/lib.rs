@@ -57,6 +57,8 @@ pub mod plugins;
 pub mod quota;
 pub mod remote;
 #[doc(hidden)]
+pub mod request_receiver;
+#[doc(hidden)]
 pub mod schema_messages;
 mod scopes;
 pub mod settings;

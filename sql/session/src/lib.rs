@@ -113,6 +113,8 @@ pub use cairn_sql_exec::lease::stored_cluster_version;
 pub use cairn_sql_exec::lease::{LeaseHolder, LeaseServer, Profile};
 pub use cairn_sql_exec::plan::prepared::Columns;
 pub use cairn_sql_exec::plugins::PluginHost;
+#[doc(hidden)]
+pub use cairn_sql_exec::request_receiver::RequestReceiver;
 pub use cairn_sql_exec::settings;
 #[doc(hidden)]
 pub use cairn_sql_exec::subscriptions::SubscriptionHost;

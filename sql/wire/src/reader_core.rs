@@ -14,7 +14,7 @@ use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use cairn_sql_session::{CatalogSnapshot, Core, ReaderCore};
+use cairn_sql_session::{CatalogSnapshot, Core, ReaderCore, RequestReceiver};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::ErasedFuture;
@@ -165,7 +165,7 @@ pub async fn serve_reader_core(
     number: usize,
     tasks: mpsc::UnboundedReceiver<OffloadTask>,
 ) {
-    reader_core_future(core, shared, may_answer, number, tasks).await
+    reader_core_future(core, shared, may_answer, number, tasks.into()).await
 }
 
 #[inline(never)]
@@ -174,7 +174,7 @@ fn reader_core_future(
     shared: Arc<CatalogSnapshot>,
     may_answer: Box<dyn Fn() -> bool>,
     number: usize,
-    mut tasks: mpsc::UnboundedReceiver<OffloadTask>,
+    mut tasks: RequestReceiver<OffloadTask>,
 ) -> ErasedFuture<'static, ()> {
     Box::pin(async move {
         let (core, (_stop, stopped)) = (ReaderCore::new(core, shared, number), oneshot::channel());

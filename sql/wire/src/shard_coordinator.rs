@@ -10,7 +10,7 @@ use std::io;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
-use cairn_sql_session::{MovingSession, PIPE_BYTES, Session, ShardCoordinator};
+use cairn_sql_session::{MovingSession, PIPE_BYTES, RequestReceiver, Session, ShardCoordinator};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::ErasedFuture;
@@ -41,13 +41,13 @@ pub struct Coordinators(Arc<[(Arc<str>, mpsc::UnboundedSender<Request>)]>);
 
 /// The receiving end of one coordinator's channel, for [`serve_coordinator`].
 #[derive(Debug)]
-pub struct CoordinatorInbox(mpsc::UnboundedReceiver<Request>);
+pub struct CoordinatorInbox(RequestReceiver<Request>);
 
 impl Coordinators {
     /// Creates one channel for each named shard.
     pub fn new(shards: impl IntoIterator<Item = Arc<str>>) -> (Self, Vec<CoordinatorInbox>) {
         let channel = |shard| {
-            let (sender, receiver) = mpsc::unbounded_channel();
+            let (sender, receiver) = RequestReceiver::channel();
             ((shard, sender), CoordinatorInbox(receiver))
         };
         let (senders, inboxes): (Vec<_>, _) = shards.into_iter().map(channel).unzip();

@@ -10,10 +10,11 @@ use cairn_base::{CommitOutcome, LogIndex};
 use cairn_sql_catalog::Oid;
 use cairn_sql_types::SqlError;
 use cairn_txn::{CommitRequest, Owner};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 
 use crate::core::Core;
 use crate::core::waits::Waits;
+use crate::request_receiver::RequestReceiver;
 use crate::transaction::notify::PendingNotifications;
 use crate::transaction::timestamps;
 
@@ -53,7 +54,7 @@ pub(super) struct CommitReply {
 struct Waiting(VecDeque<(LogIndex, Request)>);
 
 /// Serves requests until the primary core and its workers have stopped.
-pub(super) async fn serve(core: Weak<Core>, waits: Waits, mut requests: mpsc::UnboundedReceiver<Request>) {
+pub(super) async fn serve(core: Weak<Core>, waits: Waits, mut requests: RequestReceiver<Request>) {
     let (mut batch, mut waiting) = (Vec::new(), Waiting::default());
     loop {
         let oldest = waiting.0.front().map(|(index, _)| *index);

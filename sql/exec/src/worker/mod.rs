@@ -38,6 +38,7 @@ use self::commit_service::Request;
 pub use self::moving::{AdoptedTransaction, MovingWrites, WorkerVisit};
 use crate::core::Core;
 use crate::core::reader::CatalogSnapshot;
+use crate::request_receiver::RequestReceiver;
 
 /// How long an idle worker may retain records that the primary core has discarded.
 const RETENTION_NANOS: u64 = 1_000_000_000;
@@ -50,7 +51,7 @@ pub(crate) struct Workers {
     row_ids: RowIds,
     requests: mpsc::UnboundedSender<Request>,
     /// The commit service takes this when the first session leaves.
-    receiver: Mutex<Option<mpsc::UnboundedReceiver<Request>>>,
+    receiver: Mutex<Option<RequestReceiver<Request>>>,
     /// Whether a transaction with several statements may run on a worker.
     pub(crate) allows_blocks: AtomicBool,
     /// Whether the shard validates and locks as a worker does.
@@ -61,7 +62,7 @@ pub(crate) struct Workers {
 
 impl Workers {
     pub(crate) fn new(core: &Core, shard: Arc<SharedShard>) -> Self {
-        let (requests, receiver) = mpsc::unbounded_channel();
+        let (requests, receiver) = RequestReceiver::channel();
         Self {
             shard,
             sequences: core.sequences.borrow().share(),
