@@ -8,6 +8,7 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use clap::Args;
 
@@ -16,7 +17,7 @@ use crate::hook::Hook;
 use crate::progress::Progress;
 use crate::run::{Metric, Run};
 use crate::server::threads::ThreadTimes;
-use crate::server::{self, Subject, Transport, subjects};
+use crate::server::{self, Subject, Transport, checkpoint, subjects};
 use crate::{interleave, process};
 
 const SCRIPTS: &str = "oltp_read_only,oltp_read_write,oltp_update_index,oltp_insert,select_random_ranges";
@@ -78,11 +79,12 @@ pub fn measure(options: &Options, hook: &Hook, run: &mut Run, directory: &Path) 
 fn sample(subject: &Subject, options: &Options, script: &str, run: &mut Run) -> Result<(), BenchError> {
     let cpu = || process::usage_of_tree(subject.server.process()).cpu;
     let (threads, time) = (format!("--threads={}", options.clients), format!("--time={}", options.seconds));
+    let (case, length) = ([("script".to_owned(), script.to_owned())], Duration::from_secs(options.seconds.into()));
     let (before, thread_times) = (cpu(), ThreadTimes::begin(subject));
-    let report = sysbench(subject, options, &[&threads, &time, script, "run"])?;
+    let load = |_: &mut Run| sysbench(subject, options, &[&threads, &time, script, "run"]);
+    let report = checkpoint::within(subject, length, &case, run, load)?;
     let micros = cpu().saturating_sub(before).as_secs_f64() * 1e6;
     let (count, rate) = transactions(&report).ok_or_else(|| BenchError::parse("the transaction rate", &report))?;
-    let case = [("script".to_owned(), script.to_owned())];
     run.add(&case, &subject.name, &Metric::higher("tps"), rate);
     thread_times.into_iter().for_each(|times| times.end(&case, run));
     run.add(&case, &subject.name, &Metric::lower("server CPU us"), micros / count);

@@ -11,6 +11,7 @@
 //! | `p50 us`, `p99 us` | pgbench's transaction log |
 //! | `failed`, `retried` | transactions that never succeeded, and those retried after 40001 or 40P01 |
 //! | `flushes`, `written B` | I/O of the whole disk per transaction, including that of other programs |
+//! | `checkpoint s` | the `CHECKPOINT` halfway through a sample of at least a minute |
 //! | `lost`, `money off`, `skews` | invariant violations; see the `invariants` module |
 //! | `syncs`, `syscalls` | ext4 file syncs and system calls per transaction, counted by `perf` in a separate run |
 
@@ -37,7 +38,7 @@ use crate::process::{self, Usage};
 use crate::progress::Progress;
 use crate::run::{Metric, Run, case_text};
 use crate::server::threads::ThreadTimes;
-use crate::server::{Subject, Transport, subjects};
+use crate::server::{Subject, Transport, checkpoint, subjects};
 use invariants::Invariant;
 
 /// The fraction of transactions logged for fast scripts, to limit the client's overhead. Slow scripts log all.
@@ -86,7 +87,7 @@ pub fn measure(options: &Options, hook: &Hook, run: &mut Run, directory: &Path) 
     for subject in &subjects {
         tables::load(subject, options)?;
     }
-    let cases = options.cases();
+    let (cases, length) = (options.cases(), Duration::from_secs(options.seconds.into()));
     let progress = Progress::new(cases.len() * options.rounds);
     for case in &cases {
         hook.around(|| {
@@ -98,7 +99,9 @@ pub fn measure(options: &Options, hook: &Hook, run: &mut Run, directory: &Path) 
                         let _paused = subjects::pause_others(subject, &subjects)?;
                         run.undisturbed(|run| {
                             let times = ThreadTimes::begin(subject);
-                            one(options, *case, subject, round, run, directory)?;
+                            checkpoint::within(subject, length, &case.key(), run, |run| {
+                                one(options, *case, subject, round, run, directory)
+                            })?;
                             times.into_iter().for_each(|times| times.end(&case.key(), run));
                             Ok(())
                         })?;

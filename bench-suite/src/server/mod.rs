@@ -1,6 +1,7 @@
 //! Servers that the suite starts on free ports and temporary directories, and removes at the end.
 
 mod cairn;
+pub(crate) mod checkpoint;
 mod child;
 #[cfg(feature = "clients")]
 pub mod client;

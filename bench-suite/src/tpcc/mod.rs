@@ -46,7 +46,7 @@ use crate::progress::Progress;
 use crate::run::{Metric, Run};
 use crate::server::prepared::AbortCause;
 use crate::server::threads::ThreadTimes;
-use crate::server::{Subject, subjects};
+use crate::server::{Subject, checkpoint, subjects};
 use crate::stats;
 pub use check::CONDITIONS;
 pub use data::{TABLES, write};
@@ -137,7 +137,9 @@ pub fn measure(options: &Options, hook: &Hook, run: &mut Run, directory: &Path) 
                     let _paused = subjects::pause_others(subject, &subjects)?;
                     run.undisturbed(|run| {
                         let times = ThreadTimes::begin(subject);
-                        let figures = one(subject, size, clients, Duration::from_secs(options.seconds), seed)?;
+                        let length = Duration::from_secs(options.seconds);
+                        let sample = |_: &mut Run| one(subject, size, clients, length, seed);
+                        let figures = checkpoint::within(subject, length, &case, run, sample)?;
                         times.into_iter().for_each(|times| times.end(&case, run));
                         figures.iter().for_each(|(metric, value)| run.add(&case, &subject.name, metric, *value));
                         Ok(())
