@@ -41,12 +41,15 @@ class Output:
             if (series["subject"], series["metric"]["name"]) == (subject, metric)
         }
 
-    def median(self, subject: str, metric: str, case: str = ".*") -> float:
-        """Returns the median of the only case that matches a pattern."""
+    def series(self, subject: str, metric: str, case: str = ".*") -> list[float]:
+        """Returns the samples of the only case that matches a pattern."""
         found = [samples for name, samples in self.samples(subject, metric).items() if re.fullmatch(case, name)]
         if len(found) != 1:
             raise NoFigure(f"step {self.name} has {len(found)} series of {metric} for {subject} and {case}")
-        return median(found[0])
+        return found[0]
+
+    def median(self, subject: str, metric: str, case: str = ".*") -> float:
+        return median(self.series(subject, metric, case))
 
     def find(self, pattern: str) -> list[Any]:
         """Returns the groups of each match in the log. `#` stands for a group with a number."""

@@ -28,6 +28,21 @@ def table(header: str, rows: Iterable[Row]) -> str:
     return "\n".join([f"| {header} |", "|---" * len(header.split("|")) + "|", *(f"| {line} |" for line in lines)])
 
 
+def with_spread(run: Output, subject: str, metric: str, case: str) -> str:
+    samples = run.series(subject, metric, case)
+    return f"{number(median(samples))} ±{50 * (max(samples) - min(samples)) / median(samples):.0f} %"
+
+
+def sampling(run: Output) -> str:
+    """Describes the samples of a throughput benchmark."""
+    rounds, seconds = (re.findall(rf"\b{name}: (\d+)", run.result["options"])[0] for name in ("rounds", "seconds"))
+    has_checkpoint = any(series["metric"]["name"] == "checkpoint s" for series in run.result["series"])
+    return (
+        f"Each figure is the median of {rounds} samples of {seconds} seconds, "
+        f"{'each with a' if has_checkpoint else 'without a'} checkpoint, and ± is half their range."
+    )
+
+
 def times(run: Output, ours: str, peer: str) -> dict[str, tuple[list[float], list[float]]]:
     """Returns both subjects' samples of each query. A failed query must not improve a mean by its absence."""
     own, theirs = run.samples(ours, "ms"), run.samples(peer, "ms")
@@ -40,12 +55,23 @@ def ratios(run: Output, ours: str, peer: str, figure: Callable[[list[float]], fl
     return {case: figure(own) / figure(theirs) for case, (own, theirs) in times(run, ours, peer).items()}
 
 
-def total(run: Output, subject: str) -> str:
-    return number(sum(min(samples) for _, samples in times(run, MEMTX, subject).values()) / 1000) + " s"
+def round_seconds(run: Output, subject: str) -> list[float]:
+    """Returns the time of all queries in each round."""
+    queries = [samples for _, samples in times(run, MEMTX, subject).values()]
+    if len({len(samples) for samples in queries}) > 1:
+        raise NoFigure(f"in step {run.name}, {subject} did not finish every round of every query")
+    return [sum(samples) / 1000 for samples in zip(*queries)]
 
 
-def totals(run: Output) -> str:
-    return f"{total(run, MEMTX)} on memtx, {total(run, POSTGRES)} on PostgreSQL and {total(run, 'duckdb')} on DuckDB"
+def rounds_table(title: str, run: Output) -> str:
+    subjects = {"memtx": MEMTX, "PostgreSQL": POSTGRES, "DuckDB": "duckdb"}
+    rows: list[Row] = [[label, *round_seconds(run, subject)] for label, subject in subjects.items()]
+    return table(" | ".join([title, *(f"Run {count}" for count in range(1, len(rows[0])))]), rows)
+
+
+def cold_and_warm(run: Output, subject: str) -> str:
+    seconds = round_seconds(run, subject)
+    return f"{number(seconds[0])} s; {number(seconds[-1])} s"
 
 
 def projections(run: Output, blocks: str) -> dict[str, float]:
@@ -78,7 +104,7 @@ def headlines(pgbench: Output, app: Output, tpch: Output) -> str:
         ["pgbench `select-only`, 8 clients", *rates("select-only")],
         ["pgbench `tpcb-like`, 8 clients, durable commits", *rates("tpcb-like")],
         [f"{len(shop)} ORM-style statements, relative time (geometric mean)", geometric_mean(shop), "1"],
-        ["TPC-H, scale factor 1, all 22 queries", total(tpch, MEMTX), total(tpch, POSTGRES)],
+        ["TPC-H, scale factor 1: first run; fourth run", cold_and_warm(tpch, MEMTX), cold_and_warm(tpch, POSTGRES)],
     ]
     return table("Workload | Cairn | PostgreSQL 18", rows)
 
@@ -102,17 +128,19 @@ def pgbench(pgbench: Output) -> str:
     assert pgbench.result_file
     return (
         f"<!-- figures: ../bench-suite/results/{pgbench.result_file.name} tps -->\n<!-- end of figures -->\n\n"
-        f"With 32 clients on `tpcb-like`, memtx needs {ours} disk flushes per commit and PostgreSQL {theirs}."
+        f"{sampling(pgbench)} With 32 clients on `tpcb-like`, memtx needs {ours} disk flushes per commit and "
+        f"PostgreSQL {theirs}."
     )
 
 
 @block
 def tpcc(tpcc: Output) -> str:
     subjects = MEMTX, "postgres-read-committed", "postgres-serializable"
-    return table(
+    rates = table(
         "Clients | memtx, SERIALIZABLE | PostgreSQL, READ COMMITTED | PostgreSQL, SERIALIZABLE",
-        ([clients, *(tpcc.median(name, "tpmC", f".* {clients}") for name in subjects)] for clients in ("8", "32")),
+        ([count, *(with_spread(tpcc, name, "tpmC", f".* {count}") for name in subjects)] for count in ("8", "32")),
     )
+    return f"{rates}\n\n{sampling(tpcc)}"
 
 
 @block
@@ -142,14 +170,16 @@ def applications(app: Output, app_small: Output, forum: Output, parcels: Output)
 
 @block
 def sysbench(sysbench: Output) -> str:
-    base = {script: median(samples) for script, samples in sysbench.samples(POSTGRES, "tps").items()}
+    subjects = {"memtx": MEMTX, "vinyl": VINYL, "PostgreSQL": POSTGRES}
     rows: list[Row] = [
-        [engine, *(sysbench.median(f"cairn {engine}", "tps", script) / rate for script, rate in base.items())]
-        for engine in ("memtx", "vinyl")
+        [f"`{script}`", *(with_spread(sysbench, name, "tps", script) for name in subjects.values())]
+        for script in sysbench.samples(POSTGRES, "tps")
     ]
     retries = number(sysbench.median(MEMTX, "retries", "oltp_read_write"))
-    header = " | ".join(["Rate / PostgreSQL's", *(f"`{script}`" for script in base)])
-    return f"{table(header, rows)}\n\nIn `oltp_read_write`, memtx has {retries} retries per transaction."
+    return (
+        f"{table(' | '.join(['Transactions per second, 8 clients', *subjects]), rows)}\n\n"
+        f"{sampling(sysbench)} In `oltp_read_write`, memtx has {retries} retries per transaction."
+    )
 
 
 @block
@@ -162,12 +192,17 @@ def vectors(vectors: Output) -> str:
 
 
 @block
-def analytics(tpch: Output, everyday: Output) -> str:
+def tpch(tpch: Output) -> str:
+    return rounds_table("TPC-H at scale factor 1, seconds", tpch)
+
+
+@block
+def everyday(everyday: Output) -> str:
     best, first = (ratios(everyday, MEMTX, "duckdb", figure).values() for figure in (min, lambda samples: samples[0]))
     return (
-        f"TPC-H at scale factor 1 takes {totals(tpch)}.\n\nOn {len(best)} everyday queries at scale 0.5, memtx takes "
-        f"**{number(geometric_mean(best))} times as long as DuckDB** (geometric mean). The worst ratio is "
-        f"{number(max(best))}, or {number(max(first))} in the first round."
+        f"On {len(best)} everyday queries at scale 0.5, memtx takes **{number(geometric_mean(best))} times as long as "
+        f"DuckDB** in each query's best run, and {number(geometric_mean(first))} times in its first (geometric means). "
+        f"The worst ratios are {number(max(best))} and {number(max(first))}."
     )
 
 
@@ -182,7 +217,7 @@ def tpcds(tpcds: Output) -> str:
 
 @block
 def clickbench(clickbench: Output) -> str:
-    return f"ClickBench on a million synthetic rows takes {totals(clickbench)}."
+    return rounds_table("ClickBench on a million synthetic rows, seconds", clickbench)
 
 
 @block
@@ -371,21 +406,24 @@ def cql(cql: Output) -> str:
 
 
 @block
-def components(log: Output, index: Output, vinyl: Output) -> str:
+def wal(log: Output) -> str:
+    def row(case: str) -> Row:
+        rates = [log.median(name, "commits/s", case) for name in ("wal io_uring", "bare loop")]
+        latencies = [log.median(name, "p50 us", case) for name in ("wal io_uring", "bare loop")]
+        return [*case.split(), *rates, *latencies]
+
+    header = "Record bytes | Writers | WAL, commits/s | Bare loop | WAL, p50 µs | Bare loop"
+    return table(header, map(row, ("300 1", "300 64", "4096 64")))
+
+
+@block
+def components(index: Output, vinyl: Output) -> str:
     def lookup(tree: str, keys: str) -> str:
         if (tree, keys) == ("congee", "composite"):
             return "unsupported"
-        size = "nodes, bytes per key" if tree == "memtx tree" else "bytes per key"
-        return "{:,.0f} ns, {:.0f} B".format(*(index.median(tree, metric, f"{keys} .*") for metric in ("get ns", size)))
+        figures = (index.median(tree, metric, f"{keys} .*") for metric in ("get ns", "bytes per key"))
+        return "{:,.0f} ns, {:.0f} B".format(*figures)
 
-    columns = ("wal io_uring", "commits/s"), ("bare loop", "commits/s"), ("wal io_uring", "p50 us")
-    commits = table(
-        "Record bytes | Writers | WAL, commits/s | Bare loop | WAL, p50 µs",
-        (
-            [*case.split(), *(log.median(*column, case) for column in columns)]
-            for case in ("300 1", "300 64", "4096 64")
-        ),
-    )
     trees = "memtx tree", "congee", "masstree", "std BTreeMap"
     kinds = {"Sequential, 8 bytes": "dense", "Random, 8 bytes": "sparse", "Composite, 24 bytes": "composite"}
     lookups = table(
@@ -396,4 +434,4 @@ def components(log: Output, index: Output, vinyl: Output) -> str:
         vinyl.median(name, metric) / 1000 for name in ("vinyl", "bare RocksDB") for metric in ("put ns", "get ns")
     ]
     text = "A vinyl write takes {:.1f} µs and a read {:.1f}, against {:.1f} and {:.1f} for RocksDB without versions."
-    return f"{commits}\n\n{lookups}\n\n{text.format(*micros)}"
+    return f"{lookups}\n\n{text.format(*micros)}"
