@@ -105,8 +105,8 @@ fn scale_compares_shards_with_a_plain_node() {
     let expected = [("1", "plain node"), ("2", "separate databases"), ("2", "50 % crossing"), ("2", "random shard")];
     assert_eq!(labels, expected, "{table}");
     assert_eq!((rows[0][2], rows[0][5]), ("1.00", "1.00"), "{table}");
-    assert!(rows.iter().all(|row| row[2..6].iter().all(is_number)), "{table}");
-    assert!(rows[2..].iter().all(|row| row[6..].iter().all(is_number)), "{table}");
+    assert!(rows.iter().all(|row| row[2..7].iter().all(is_number)), "{table}");
+    assert!(rows[2..].iter().all(|row| row[7..].iter().all(is_number)), "{table}");
 }
 
 #[test]

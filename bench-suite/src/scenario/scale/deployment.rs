@@ -1,6 +1,7 @@
 //! The server processes of one measurement.
 
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use clap::ValueEnum;
 
@@ -8,10 +9,13 @@ use super::Options;
 use super::address::Address;
 use super::workload::Shards;
 use crate::error::BenchError;
-use crate::server::{Cairn, Launch, free_address};
+use crate::process::{thread_cpu, thread_cpu_since};
+use crate::server::{Cairn, Launch, SqlServer, free_address};
 
 /// The replication factor of the replicated layouts.
 const REPLICAS: u32 = 3;
+/// It includes the timers that fire once a second.
+const IDLE_SAMPLE: Duration = Duration::from_secs(1);
 
 /// What a shard runs on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -34,6 +38,8 @@ pub(super) struct Deployment {
     pub(super) servers: Vec<Cairn>,
     /// The instances that have joined their replica sets.
     replicas: Vec<Cairn>,
+    /// The processors that all instances use without clients. It is zero until [`Self::measure_idle_load`].
+    pub(super) idle_load: f64,
 }
 
 impl Deployment {
@@ -49,7 +55,12 @@ impl Deployment {
         };
         let servers: Vec<Cairn> = (0..count).map(start).collect::<Result<_, _>>()?;
         let loaded = servers.iter().take(if options.load_all { servers.len() } else { 1 });
-        Ok(Self { databases: loaded.map(|server| Shards::unsharded(Address::of(server))).collect(), servers, replicas })
+        Ok(Self {
+            databases: loaded.map(|server| Shards::unsharded(Address::of(server))).collect(),
+            servers,
+            replicas,
+            idle_load: 0.0,
+        })
     }
 
     pub(super) fn sharded(cairn: &Path, options: &Options, count: u32, directory: &Path) -> Result<Self, BenchError> {
@@ -93,11 +104,25 @@ impl Deployment {
             databases: vec![Shards { database, tier: Some(tier.to_owned()), count, loaded }],
             servers: vec![server],
             replicas,
+            idle_load: 0.0,
         })
     }
 
-    pub(super) fn instances(&self) -> impl Iterator<Item = &Cairn> {
-        self.servers.iter().chain(&self.replicas)
+    /// Returns the result of `work`, and the CPU time of all instances during it.
+    pub(super) fn with_cpu<T>(&self, work: impl FnOnce() -> T) -> (T, Duration) {
+        let processes = self.servers.iter().chain(&self.replicas).map(Cairn::process);
+        let before = Vec::from_iter(processes.map(|process| (process, thread_cpu(process))));
+        let result: T = work();
+        (result, before.iter().flat_map(|(process, before)| thread_cpu_since(*process, before)).sum())
+    }
+
+    /// Takes the lesser of two samples, because the first may include the end of earlier work.
+    pub(super) fn measure_idle_load(&mut self) {
+        let sample = || {
+            let began = Instant::now();
+            self.with_cpu(|| std::thread::sleep(IDLE_SAMPLE)).1.div_duration_f64(began.elapsed())
+        };
+        self.idle_load = sample().min(sample());
     }
 }
 

@@ -2,8 +2,11 @@
 //!
 //! One shard gets as many clients as the plain node, so that its commits form groups of the same size. The cost of a
 //! transaction is the CPU time of all instances. Equal machines with a load of their own each would share that cost, so
-//! N of them reach N divided by the cost, in units of one plain node. This *projection* omits the network's latency, and
-//! counts idle instances as work. The control is N separate databases, which must project N.
+//! N of them reach N divided by the cost, in units of one plain node. This *projection* omits the network's latency. The
+//! control is N separate databases, which must project N.
+//!
+//! The cost excludes what the instances use while idle. Each machine pays that once, but here the transactions of one
+//! shard would pay it for all.
 //!
 //! The other shards then get only the transactions that leave the first, and sync almost each alone. On real machines
 //! those would join the groups of their own clients. `--load-all` includes that, at the price of crowded processors.
@@ -86,13 +89,16 @@ impl Workload {
 /// If a server or pgbench fails, or if the balances do not match the committed transactions.
 pub fn measure(options: &Options, directory: &Path) -> Result<String, BenchError> {
     let cairn = options.cairn.clone().map_or_else(binary, Ok)?;
-    let load = |deployment: Deployment| {
+    let load = |mut deployment: Deployment| {
         let load_one = |(number, shards): (usize, &Shards)| {
             Bank::create_schema(&shards.database)?;
             Bank::load(&options.workload, shards.clone(), &directory.join(format!("script{number}")))
         };
         let banks: Result<Vec<Bank<'_>>, BenchError> = deployment.databases.iter().enumerate().map(load_one).collect();
-        banks.map(|banks| (deployment, banks))
+        banks.map(|banks| {
+            deployment.measure_idle_load();
+            (deployment, banks)
+        })
     };
     let (plain, mut plain_bank) = load(Deployment::separate(&cairn, options, 1, &directory.join("plain"))?)?;
     let mut table = vec![HEADER.map(str::to_owned).to_vec()];

@@ -1,24 +1,36 @@
 //! The CPU time and the shard counters that the servers accumulate during one pgbench run.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::deployment::Deployment;
 use super::workload::{Bank, Placement, Rate};
 use crate::error::BenchError;
-use crate::process::{thread_cpu, thread_cpu_since};
-use crate::server::{SqlServer, query};
+use crate::server::query;
 
 /// The columns of the table. Those from `CPU us` onwards are per transaction.
-pub(super) const HEADER: [&str; 10] =
-    ["shards", "blocks", "projection", "tps", "CPU us", "/ plain", "messages", "moves", "hand-overs", "WAL records"];
+pub(super) const HEADER: [&str; 11] = [
+    "shards",
+    "blocks",
+    "projection",
+    "tps",
+    "CPU us",
+    "/ plain",
+    "idle us",
+    "messages",
+    "moves",
+    "hand-overs",
+    "WAL records",
+];
 const COUNTERS: &str =
     "SELECT sum(messages), sum(connection_moves), sum(handovers), sum(wal_records) FROM cairn_stat_shards";
 
 #[derive(Default)]
 pub(super) struct Sample {
     rate: Rate,
-    /// The CPU time of all instances.
+    /// The CPU time of all instances, without `idle`.
     cpu: Duration,
+    /// The CPU time that they would have used without clients.
+    idle: Duration,
     /// The growth of [`COUNTERS`]. It is empty if the server reports none.
     counters: Vec<f64>,
 }
@@ -30,18 +42,21 @@ impl Sample {
         placement: Placement,
     ) -> Result<Self, BenchError> {
         let counters_before: Vec<f64> = counters(deployment)?;
-        let cpu_before: Vec<_> = deployment.instances().map(|server| thread_cpu(server.process())).collect();
-        let rates = std::thread::scope(|scope| {
-            let runs = Vec::from_iter(banks.iter_mut().map(|bank| scope.spawn(move || bank.run_unchecked(placement))));
-            runs.into_iter().map(|run| run.join().expect("a database's thread")).collect::<Result<Vec<Rate>, _>>()
-        })?;
+        let began = Instant::now();
+        let (rates, total) = deployment.with_cpu(|| {
+            std::thread::scope(|scope| {
+                let runs =
+                    Vec::from_iter(banks.iter_mut().map(|bank| scope.spawn(move || bank.run_unchecked(placement))));
+                runs.into_iter().map(|run| run.join().expect("a database's thread")).collect::<Result<Vec<Rate>, _>>()
+            })
+        });
+        // In a sample of few transactions, the error of the idle load could exceed their cost.
+        let (rates, idle) = (rates?, began.elapsed().mul_f64(deployment.idle_load).min(total / 2));
         let transactions: u64 = rates.iter().map(|rate| rate.transactions).sum();
         let rate = Rate { transactions, seconds: rates.iter().map(|rate| rate.seconds).fold(0.0, f64::max) };
-        let instances = deployment.instances().zip(&cpu_before);
-        let cpu: Duration = instances.flat_map(|(server, before)| thread_cpu_since(server.process(), before)).sum();
         let counters = counters(deployment)?.iter().zip(counters_before).map(|(now, before)| now - before).collect();
         banks.iter().try_for_each(Bank::check_balances)?;
-        Ok(Self { rate, cpu, counters })
+        Ok(Self { rate, cpu: total.saturating_sub(idle), idle, counters })
     }
 
     /// Adds another sample of the same servers and placement.
@@ -49,28 +64,30 @@ impl Sample {
         self.rate.transactions += other.rate.transactions;
         self.rate.seconds += other.rate.seconds;
         self.cpu += other.cpu;
+        self.idle += other.idle;
         self.counters.resize(other.counters.len(), 0.0);
         self.counters.iter_mut().zip(other.counters).for_each(|(sum, count)| *sum += count);
     }
 
     /// Returns a cell for each column of [`HEADER`].
     pub(super) fn cells(&self, shards: u32, blocks: &str, plain: &Self) -> Vec<String> {
-        let cost: f64 = self.cpu_micros() / plain.cpu_micros();
+        let cost: f64 = self.micros_each(self.cpu) / plain.micros_each(plain.cpu);
         let mut cells = vec![
             shards.to_string(),
             blocks.to_owned(),
             format!("{:.2}", f64::from(shards) / cost),
             format!("{:.0}", self.rate.rate()),
-            format!("{:.0}", self.cpu_micros()),
+            format!("{:.0}", self.micros_each(self.cpu)),
             format!("{cost:.2}"),
+            format!("{:.0}", self.micros_each(self.idle)),
         ];
         cells.extend(self.counters.iter().map(|count| format!("{:.3}", count / self.rate.transactions as f64)));
         cells.resize(HEADER.len(), String::new());
         cells
     }
 
-    fn cpu_micros(&self) -> f64 {
-        self.cpu.as_secs_f64() * 1e6 / self.rate.transactions as f64
+    fn micros_each(&self, time: Duration) -> f64 {
+        time.as_secs_f64() * 1e6 / self.rate.transactions as f64
     }
 }
 
