@@ -150,6 +150,13 @@ fn explain_names_the_executor_that_runs_a_join() {
         (format!("select count(*) from t x where v - 1 = ({previous})"), ROWS - 1, "short"),
         ("select count(*) from t x join t y on y.id between x.v and x.v + 1".to_owned(), 2 * ROWS - 1, "short"),
         ("select count(*) from span a join span b on a.lo < b.hi".to_owned(), 260_280, "analytics"),
+        // The key is in each arm, as in query 19 of TPC-H.
+        (
+            "select count(*) from t x, t y where (x.id = y.v and x.v % 2 = 0) or (x.id = y.v and y.id % 3 = 0)"
+                .to_owned(),
+            66_667,
+            "analytics",
+        ),
         (
             "select count(*) from t join span a on id between a.lo and a.hi join span b on id between b.lo and b.hi \
              where v <= 1000"

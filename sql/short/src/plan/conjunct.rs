@@ -10,6 +10,7 @@ use cairn_sql_types::{Datum, Type, TypeId, operators};
 
 use super::assumptions::Subject;
 use super::cost::{Cost, EXPRESSION, ROUTINE, TEXT_PARSING, UNKNOWN_ROWS};
+use super::factoring::factor_or;
 use super::{Planned, Planner};
 
 /// The maximum number of comparisons from which others are derived. The work is quadratic in it.
@@ -35,7 +36,18 @@ pub(crate) struct Conjunct {
 impl Planner<'_> {
     /// Splits conditions into their conjuncts.
     pub(super) fn conjuncts<'e>(&self, conditions: impl IntoIterator<Item = &'e Expr>) -> Planned<Conjuncts> {
-        conditions.into_iter().flat_map(Expr::conjuncts).map(|expr| self.conjunct(expr.clone(), false)).collect()
+        let mut conjuncts = Conjuncts::new();
+        for written in conditions.into_iter().flat_map(Expr::conjuncts) {
+            match factor_or(written) {
+                Some(factors) => {
+                    for factor in factors {
+                        conjuncts.push(self.conjunct(factor, false)?);
+                    }
+                }
+                None => conjuncts.push(self.conjunct(written.clone(), false)?),
+            }
+        }
+        Ok(conjuncts)
     }
 
     pub(super) fn conjunct(&self, mut expr: Expr, is_implied: bool) -> Planned<Rc<Conjunct>> {
