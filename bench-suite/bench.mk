@@ -4,7 +4,7 @@
 help::
 	@echo
 	@echo "Benchmarks (bench-suite/README.md; pass arguments in OPTIONS)"
-	@echo "  figures PG_BIN=DIR            measure and rewrite docs/performance.md (resumable; about 80 minutes)"
+	@echo "  figures PG_BIN=DIR            measure and rewrite docs/performance.md (resumable; over three hours)"
 	@echo "  bench-quick, bench-full       run the main benchmarks and write an HTML report (minutes; hours)"
 	@echo "  bench-micro [BENCH=tree]      run the criterion benchmarks: $(MICRO_BENCHES)"
 	@echo "  bench-pgbench, bench-tpcc     compare transactions with PostgreSQL"

@@ -41,15 +41,17 @@ def with_tpch(factor: float, step: Step) -> Step:
 
 ANALYTICS = "--subjects memtx,postgres,duckdb --rounds {4|1}"
 APPLICATION = "--scale {1|0.002} --millis {50|1} --rounds {3|1}"
+# A sample of a minute includes a checkpoint.
+THROUGHPUT = "--seconds {60|1} --rounds {2|1}"
 WORKERS = "--subjects memtx@1,memtx@2,memtx@4,memtx@8 --rounds 1 --seconds {10|1}"
 PAPERS = "art lsm-compaction group-commit hybrid-indexes concurrency-control"
 
 STEPS = {
-    "pgbench": suite(4, "pgbench --modes prepared --count false {--seconds 2|--seconds 1 --rounds 1 --scale 1}"),
+    "pgbench": suite(68, f"pgbench --modes prepared --count false {THROUGHPUT} {{|--scale 1}}"),
     "tpcc": suite(
-        5,
-        "tpcc --subjects memtx,postgres-read-committed,postgres-serializable --seconds {5|1} --warm-up {8|1} "
-        "{|--rounds 1 --warehouses 1 --customers 30 --items 1000}",
+        15,
+        f"tpcc --subjects memtx,postgres-read-committed,postgres-serializable {THROUGHPUT} --warm-up {{8|1}} "
+        "{|--warehouses 1 --customers 30 --items 1000}",
     ),
     "keyvalue": suite(
         1.5,
@@ -61,7 +63,7 @@ STEPS = {
     "app-small": suite(0.5, "app --subjects memtx,postgres --scale {0.1|0.002} --millis {50|1}"),
     "forum": suite(3, f"forum {APPLICATION}"),
     "parcels": suite(2, f"parcels --subjects memtx,postgres {APPLICATION}"),
-    "sysbench": suite(2, "sysbench --seconds {2|1 --rounds 1 --rows 1000}"),
+    "sysbench": suite(31, f"sysbench {THROUGHPUT} {{|--rows 1000}}"),
     "vectors": suite(1.5, "vectors --subjects memtx,postgres --rows {50000|300}"),
     "tpch": with_tpch(1, suite(6, f"tpch --data $DATA {ANALYTICS}")),
     "everyday": suite(2, "everyday --subjects memtx,duckdb --rounds {4|1} --scale {0.5|0.01}"),
