@@ -26,6 +26,7 @@ select count(*) from line l, item i where (i.id = l.item and brand in (select si
 -- A shared conjunct guards the rest, and the rest guards a shared conjunct.
 select count(*) from line l, item i where (quantity <> 0 and i.id = l.item and 12 / quantity > size) or (quantity <> 0 and i.id = l.item and brand = 1);
 select count(*) from line l, item i where (brand = 0 and size = 1 and l.id > note::int) or (brand = 0 and quantity = 2 and l.id > note::int);
+select count(*) from line l, item i where (brand = 0 and size = 1 and l.item = note::int) or (brand = 0 and quantity = 2 and l.item = note::int);
 update line l set quantity = 9 from item i where (i.id = l.item and brand = 1) or (i.id = l.item and quantity = 2);
 delete from line l using item i where (i.id = l.item and size = 1 and quantity = 9) or (i.id = l.item and size = 2 and quantity = 9);
 select count(*), sum(quantity) from line;

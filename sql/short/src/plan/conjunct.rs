@@ -117,7 +117,7 @@ impl Planner<'_> {
     pub(super) fn add_implied(&self, conjuncts: &mut Conjuncts) -> Planned<()> {
         let steady = conjuncts.iter().filter(|conjunct| !conjunct.is_volatile).map(|conjunct| &conjunct.expr);
         let (mut implied, bounds) = (transitive_equalities(steady.clone()), tightest_bounds(steady.clone()));
-        implied.extend(steady.flat_map(restrictions_of_or).map(|expr| (expr, false)));
+        implied.extend(steady.flat_map(restrictions_of_or));
         for (expr, is_tested) in implied {
             conjuncts.push(self.conjunct(expr, !is_tested)?);
         }
@@ -275,15 +275,19 @@ fn tightest_bounds<'e>(conjuncts: impl Iterator<Item = &'e Expr>) -> Vec<Expr> {
     derived
 }
 
-/// Derives `a.x = 1 OR a.x = 2` from `(a.x = 1 AND b.y = 3) OR (a.x = 2 AND b.y = 4)`, and likewise for `b`.
-fn restrictions_of_or(expr: &Expr) -> Vec<Expr> {
+/// Derives `a.x = 1 OR a.x = 2` from `(a.x = 1 AND b.y = 3) OR (a.x = 2 AND b.y = 4)`, and likewise for `b`. Also returns
+/// whether each must be tested: an index computes the keys of all arms, so only that test guards one that can fail.
+fn restrictions_of_or(expr: &Expr) -> Vec<(Expr, bool)> {
     let (Expr::Or(arms), all @ [_, _, ..]) = (expr, &relations(expr)[..]) else { return Vec::new() };
     let restriction = |arm: &Expr, rel: RelId| {
         let own = arm.conjuncts().into_iter().filter(|conjunct| relations(conjunct) == [rel] && is_movable(conjunct));
         own.cloned().reduce(|all, next| Expr::And(vec![all, next]))
     };
-    all.iter()
-        .filter_map(|rel| arms.iter().map(|arm| restriction(arm, *rel)).collect::<Option<_>>())
-        .map(Expr::Or)
-        .collect()
+    let needs_guard = arms.iter().flat_map(Expr::conjuncts).any(|own| relations(own).len() > 1 && own.can_fail());
+    let restrictions = all.iter().filter_map(|rel| arms.iter().map(|arm| restriction(arm, *rel)).collect());
+    let with_test = |restriction: Expr| {
+        let is_tested = needs_guard && !restriction.can_fail();
+        (restriction, is_tested)
+    };
+    restrictions.map(Expr::Or).map(with_test).collect()
 }
