@@ -594,3 +594,16 @@ fn an_equality_prefers_a_btree_to_a_trigram_index() {
     let plan = plan_text(&mut client, "select * from run where name = 'c4ca4238a0b923820dcc509a6f75849b'");
     assert!(plan.contains("by_name"), "{plan}");
 }
+
+/// A NULL in the guard does not end an AND, so the row must be rejected before the join.
+#[test]
+fn the_arms_of_an_or_guard_the_key_of_an_outer_join() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    client.ok("create table r (kind int, ref text); insert into r values (1, '1'), (null, 'x'), (2, '7')");
+    client.ok("create table t (id int, parent int); insert into t values (1, 1), (2, 7), (3, 3)");
+    let on = "(r.kind = 1 and t.id = r.ref::int) or (r.kind = 2 and t.parent = r.ref::int)";
+    for from in ["t left join r", "r right join t"] {
+        assert_eq!(client.ok(&format!("select count(*), count(kind) from {from} on {on}")).text(), "3,2");
+    }
+}

@@ -136,6 +136,16 @@ impl Planner<'_> {
         derived.map(|(expr, _)| self.conjunct(expr, false)).collect()
     }
 
+    /// Adds the guards of each OR in an outer join's ON whose key can fail.
+    pub(super) fn add_guards_of_or(&self, on: &mut Conjuncts) -> Planned<()> {
+        let steady = on.iter().filter(|conjunct| !conjunct.is_volatile).map(|conjunct| &conjunct.expr);
+        let guards: Vec<(Expr, bool)> = steady.flat_map(restrictions_of_or).collect();
+        for (guard, _) in guards.into_iter().filter(|(_, is_tested)| *is_tested) {
+            on.insert(0, self.conjunct(guard, false)?);
+        }
+        Ok(())
+    }
+
     /// Adds the implied conjuncts with which an index serves comparisons across `date`, `timestamp` and `timestamptz`.
     pub(super) fn add_datetime_bounds(&self, conjuncts: &mut Conjuncts) -> Planned<()> {
         let mut implied = Vec::new();

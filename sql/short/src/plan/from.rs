@@ -135,6 +135,7 @@ impl Planner<'_> {
                 let (preserved, nullable) = if right_nullable { (left, right) } else { (right, left) };
                 self.add_item(preserved, flat)?;
                 let mut on = self.conjuncts(on)?;
+                self.add_guards_of_or(&mut on)?;
                 self.add_datetime_bounds(&mut on)?;
                 flat.items.push(Item::new(nullable, Some(on)));
             }
