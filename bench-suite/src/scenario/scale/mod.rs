@@ -5,11 +5,11 @@
 //! N of them reach N divided by the cost, in units of one plain node. This *projection* omits the network's latency. The
 //! control is N separate databases, which must project N.
 //!
-//! The cost excludes what the instances use while idle. Each machine pays that once, but here the transactions of one
-//! shard would pay it for all.
-//!
 //! The other shards then get only the transactions that leave the first, and sync almost each alone. On real machines
 //! those would join the groups of their own clients. `--load-all` includes that, at the price of crowded processors.
+//!
+//! The cost excludes what the instances use while idle. Each machine pays that once, but here the transactions of one
+//! shard would pay it for all.
 
 mod address;
 pub mod cluster;
