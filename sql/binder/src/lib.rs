@@ -51,6 +51,8 @@ mod deparse_json;
 mod deparse_xml;
 mod dependencies;
 mod evaluation;
+#[doc(hidden)]
+pub mod factoring;
 mod implies;
 mod key_query;
 mod labels;

@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use cairn_sql_binder::factoring::Factoring;
 use cairn_sql_binder::tree::{Expr, RelId, Subquery};
 use cairn_sql_types::comparison::Comparison;
 use cairn_sql_types::kernel::Volatility;
@@ -10,7 +11,6 @@ use cairn_sql_types::{Datum, Type, TypeId, operators};
 
 use super::assumptions::Subject;
 use super::cost::{Cost, EXPRESSION, ROUTINE, TEXT_PARSING, UNKNOWN_ROWS};
-use super::factoring::factor_or;
 use super::{Planned, Planner};
 
 /// The maximum number of comparisons from which others are derived. The work is quadratic in it.
@@ -36,18 +36,16 @@ pub(crate) struct Conjunct {
 impl Planner<'_> {
     /// Splits conditions into their conjuncts.
     pub(super) fn conjuncts<'e>(&self, conditions: impl IntoIterator<Item = &'e Expr>) -> Planned<Conjuncts> {
-        let mut conjuncts = Conjuncts::new();
+        // A shared conjunct is no longer guarded by those that precede it in each arm.
+        let can_share = |own: &Expr| !own.can_fail() || equality(own).is_some_and(|sides| sides.iter().all(is_simple));
+        let (factoring, mut parts) = (Factoring { can_share: &can_share, is_same: &Expr::is_same }, Vec::new());
         for written in conditions.into_iter().flat_map(Expr::conjuncts) {
-            match factor_or(written) {
-                Some(factors) => {
-                    for factor in factors {
-                        conjuncts.push(self.conjunct(factor, false)?);
-                    }
-                }
-                None => conjuncts.push(self.conjunct(written.clone(), false)?),
+            match matches!(written, Expr::Or(_)) && relations(written).len() > 1 && !is_volatile(written) {
+                true => factoring.conjuncts(written, &mut parts),
+                false => parts.push(written.clone()),
             }
         }
-        Ok(conjuncts)
+        parts.into_iter().map(|part| self.conjunct(part, false)).collect()
     }
 
     pub(super) fn conjunct(&self, mut expr: Expr, is_implied: bool) -> Planned<Rc<Conjunct>> {

@@ -9,7 +9,6 @@ pub(crate) mod conjunct;
 mod contradiction;
 pub(crate) mod cost;
 pub(crate) mod cte;
-mod factoring;
 pub(crate) mod filtering;
 pub(crate) mod from;
 pub(crate) mod input;
