@@ -115,6 +115,9 @@ pub struct Decoded {
     /// `cairn.fast_paths`.
     #[doc(hidden)]
     pub uses_fast_paths: bool,
+    /// `cairn.validate_filters`.
+    #[doc(hidden)]
+    pub validates_filters: bool,
     /// `cairn.parallel_writes`.
     #[doc(hidden)]
     pub parallel_writes: ParallelWrites,
@@ -574,6 +577,7 @@ impl Decoded {
             views: (0, 0),
             is_stepwise: false,
             uses_fast_paths: true,
+            validates_filters: true,
             parallel_writes: ParallelWrites::Auto,
             replays_transactions: true,
             handover_position: 0,
@@ -638,6 +642,7 @@ impl Decoded {
             "cairn.executor" => (self.executor, self.is_stepwise) = (value::executor(value), value == "stepwise"),
             "max_parallel_workers_per_gather" => self.helpers = value.parse().unwrap_or(2),
             "cairn.fast_paths" => self.uses_fast_paths = value == "on",
+            "cairn.validate_filters" => self.validates_filters = value == "on",
             "cairn.parallel_writes" => self.parallel_writes = ParallelWrites::of(value),
             "cairn.replay_transactions" => self.replays_transactions = value == "on",
             "force_parallel_mode" => self.force_threads = value != "off",

@@ -86,7 +86,11 @@ pub(crate) fn set_in_catalog(table: &Table, key: &[u8]) -> Result<usize, SqlErro
         // Keys with NULL move in the last step of a rebalance.
         return Ok(spread.shares.cluster(0));
     }
-    Ok(spread.cluster(bucket_of(table, key)?, first_column(table, key)?))
+    let bucket: u16 = bucket_of(table, key)?;
+    Ok(match spread.moving {
+        None => spread.shares.cluster(bucket),
+        Some(_) => spread.cluster(bucket, first_column(table, key)?),
+    })
 }
 
 /// Returns the first column of an encoded distribution key.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use cairn_sql_binder::{BindSettings, Binder};
-use cairn_sql_catalog::hidden_rows::{BarrierReads, FILTERS_SETTING, PARTICIPANT_FILTERS_SETTING};
+use cairn_sql_catalog::hidden_rows::{BarrierReads, PARTICIPANT_FILTERS_SETTING};
 use cairn_sql_exec::auth::current_role::current_user;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::lease::fence::VERSION_SETTING;
@@ -81,7 +81,7 @@ pub(crate) fn sync_settings(backend: &mut Backend, participant: &mut Participant
 /// could test a client's condition on a hidden row, and reveal the result by a conflict.
 fn allows_filters(backend: &Backend) -> bool {
     backend.remote_state.get().standard_settings.as_ref().is_some_and(|known| !known.hides_remote_rows)
-        && backend.settings.explicit_value(FILTERS_SETTING) != Some("off")
+        && backend.settings.decoded().validates_filters
 }
 
 fn borrowed((name, value): &Setting) -> (&str, &str) {

@@ -29,7 +29,9 @@ impl Backend {
     /// Returns the older row placement that the running transaction reads with, if there is one.
     #[inline]
     pub(crate) fn snapshot_placement(&self) -> Option<Rc<Placement>> {
-        if self.core.has_remote_tiers() { self.remote.placement_at_snapshot(self) } else { None }
+        // This is called several times for each statement, and a coordinator knows no earlier placements.
+        let may_have_one = self.core.has_remote_tiers() && !self.core.is_coordinator();
+        if may_have_one { self.remote.placement_at_snapshot(self) } else { None }
     }
 }
 

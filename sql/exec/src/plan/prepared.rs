@@ -95,7 +95,7 @@ pub struct Prepared {
     /// Whether that holds for its ON CONFLICT and RETURNING clauses.
     pub has_shippable_clauses: OnceCell<bool>,
     /// See [`Self::attachment`].
-    attachments: RefCell<Vec<Rc<dyn Any>>>,
+    attachments: RefCell<Vec<(std::any::TypeId, Rc<dyn Any>)>>,
 }
 
 /// The result of planning a statement for the short executor.
@@ -186,10 +186,11 @@ impl Prepared {
     /// Returns the plan of type `T` that a higher crate has for this statement, and builds it on first use.
     #[doc(hidden)]
     pub fn attachment<T: Any>(&self, build: impl FnOnce() -> T) -> Rc<T> {
-        let known = self.attachments.borrow().iter().find_map(|known| known.clone().downcast::<T>().ok());
-        known.unwrap_or_else(|| {
+        let kind = std::any::TypeId::of::<T>();
+        let known = self.attachments.borrow().iter().find(|(own, _)| *own == kind).map(|(_, known)| known.clone());
+        known.and_then(|known| known.downcast().ok()).unwrap_or_else(|| {
             let new = Rc::new(build());
-            self.attachments.borrow_mut().push(new.clone());
+            self.attachments.borrow_mut().push((kind, new.clone()));
             new
         })
     }
