@@ -23,7 +23,7 @@ use cairn_sql_exec::worker::admit::admits_nested;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 
 use crate::data_statement::{self, Scope};
-use crate::local::statements::{admit_nested, check_admitted};
+use crate::local::statements::{admit_nested, check_admitted, sibling_with_rows};
 use crate::state::SessionStateExt;
 use crate::{audit, utility};
 
@@ -37,7 +37,7 @@ pub(crate) fn start<'a>(
 ) -> BoxFuture<'a, Result<Completed, Failure>> {
     // The first statement of a trigger or routine may take its session to another core: see `admit_nested`.
     let may_route = backend.core.site() == Site::Coordinator
-        && (!backend.output_control().is_held || backend.remote.has_participants(backend));
+        && (!backend.output_control().is_held || sibling_with_rows(backend, &prepared, params).is_none());
     match if may_route { routed::begin(backend, &prepared, params, options) } else { Ok(None) } {
         Ok(None) => start_general(backend, prepared, params, options, client),
         Ok(Some(route)) => {

@@ -33,7 +33,7 @@ pub(super) struct Login {
 /// A remote session outside any transaction.
 pub(super) struct IdleSession {
     pub(super) login: Login,
-    pub(super) remote: RemoteSession,
+    pub(super) remote: Box<RemoteSession>,
     pub(super) removal: RemovalFlag,
     pub(super) settings: SentSettings,
     pub(super) sweeps: u32,

@@ -74,7 +74,7 @@ pub(crate) fn take_image(
             has_work,
             holds_snapshot: holds_snapshot || is_at_query_time,
         };
-        (image, remote)
+        (image, *remote)
     };
     let participants = state.participants.extract_if(.., |participant| participant.is_enlisted).map(detach).collect();
     let image = DistributedImage {
@@ -96,7 +96,7 @@ pub(crate) fn restore_image(
     participants: Vec<(ParticipantImage, RemoteSession)>,
 ) {
     for (image, remote) in participants {
-        let mut participant = Participant::new(&image.shard, remote, core.removal_flag(&image.shard));
+        let mut participant = Participant::new(&image.shard, Box::new(remote), core.removal_flag(&image.shard));
         participant.begin();
         image.steps.into_iter().for_each(|step| participant.remote.defer(step));
         (participant.settings.standard, participant.settings.variable) =

@@ -7,6 +7,7 @@ pub(crate) mod databases;
 pub mod forwarded;
 pub(crate) mod idle;
 pub(crate) mod image;
+pub(crate) mod loan;
 pub(crate) mod local;
 pub(crate) mod pool;
 pub mod replica_sets;

@@ -141,7 +141,8 @@ pub(crate) struct SavedStatementState {
 /// A remote session, with the state that the coordinator tracks for it.
 pub(crate) struct Participant {
     pub(crate) replica_set: Arc<str>,
-    pub(crate) remote: RemoteSession,
+    /// It is boxed, because each statement moves the participant out of the list and back.
+    pub(crate) remote: Box<RemoteSession>,
     pub(crate) removal: RemovalFlag,
     /// `None` if the session came from another coordinator, and must be closed after the transaction.
     login: Option<Login>,
@@ -161,7 +162,7 @@ pub(crate) struct Participant {
 }
 
 impl Participant {
-    pub(crate) fn new(replica_set: &Arc<str>, remote: RemoteSession, removal: RemovalFlag) -> Self {
+    pub(crate) fn new(replica_set: &Arc<str>, remote: Box<RemoteSession>, removal: RemovalFlag) -> Self {
         Self {
             replica_set: replica_set.clone(),
             remote,
@@ -387,6 +388,12 @@ impl DistributedState {
         }
     }
 
+    /// Records that the running statement is about to use a participant.
+    pub(super) fn count_request(&mut self, participant: &mut Participant) {
+        self.requests += 1;
+        participant.has_work |= !self.only_reads;
+    }
+
     fn lose(&mut self, participant: &Participant) {
         self.lost_participant |= participant.is_enlisted;
     }
@@ -431,8 +438,7 @@ pub(crate) async fn acquire_participant(
         participant.remote.defer(Step::Set(holds::HELD_TABLES_SETTING.to_owned(), Some(tables.to_owned())));
     }
     let begun = if is_detached { Ok(()) } else { enlist_participant(backend, &mut participant, newest) };
-    backend.remote_state.get_mut().requests += 1;
-    participant.has_work |= !backend.remote_state.get().only_reads;
+    backend.remote_state.get_mut().count_request(&mut participant);
     match begun {
         Ok(()) => Ok(participant),
         Err(error) => {
@@ -450,7 +456,7 @@ pub(crate) fn lost_participant_error(verb: &str) -> SqlError {
 
 /// Returns a remote session after its statement, and collects its row-change reports.
 pub(crate) fn release_participant(state: &mut DistributedState, mut participant: Participant) {
-    for payload in std::mem::take(&mut participant.remote.change_reports) {
+    for payload in participant.remote.change_reports.drain(..) {
         let replica_set = participant.replica_set.clone();
         state.change_reports.push(ChangeReport { replica_set, payload, deletes: state.may_delete });
     }
@@ -477,7 +483,7 @@ async fn connect_participant(
     let takes_part =
         state.participants.iter().position(|participant| is_on_set(participant) && participant.is_enlisted);
     let known = takes_part.or_else(|| state.participants.iter().position(is_on_set));
-    let mut participant = match known {
+    let participant = match known {
         Some(at) => {
             state.participants[at].removal.check(replica_set)?;
             state.participants.swap_remove(at)
@@ -493,6 +499,12 @@ async fn connect_participant(
             None => Box::pin(backend.interruptible(deadline, open_participant(backend, replica_set))).await??,
         },
     };
+    synchronize(backend, participant)
+}
+
+/// Gives a remote session the client's savepoints and settings, with its next request. After an error it is put back.
+#[inline]
+pub(super) fn synchronize(backend: &mut Backend, mut participant: Participant) -> Result<Participant, SqlError> {
     if participant.is_enlisted {
         savepoints::sync_savepoints(backend.remote_state.get(), &backend.state, &mut participant);
     }
@@ -520,7 +532,7 @@ async fn open_participant(backend: &Backend, replica_set: &Arc<str>) -> Result<P
         None => databases::open_remote_session(core, replica, &login.user, login.database, out_of_band).await?,
     };
     history_limits::share_before_use(core, replica_set).await;
-    Ok(Participant { login: Some(login), ..Participant::new(replica_set, remote, removal) })
+    Ok(Participant { login: Some(login), ..Participant::new(replica_set, Box::new(remote), removal) })
 }
 
 /// Enlists a remote session in the current transaction.

@@ -18,10 +18,11 @@ use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_types::{Datum, SqlError};
 
+use crate::participant::loan;
 use crate::platform::needs_shards;
 use crate::query::admission::{Admission, admission};
 use crate::query::compiled::{self, Compiled};
-use crate::schema::propagate;
+use crate::state::RemoteStateExt;
 use crate::transaction::{move_cursors, snapshot};
 
 /// The compiled form of a plan that may take this path.
@@ -90,11 +91,20 @@ async fn execute(
     let (Compiled::Unchanged(unchanged), Some(bound)) = (&*route.compiled, prepared.statement()) else {
         unreachable!("`classify` admits only statements that are sent unchanged")
     };
-    // As a transaction of its own, the statement uses the snapshot of its shard.
-    if !route.is_autocommit {
-        snapshot::begin_distributed_read(backend, prepared, options.alone, deadline).await?;
+    // A transaction that is this statement, or that is lent to its shard, uses the snapshot of that shard.
+    if !route.is_autocommit && loan::borrower(backend) != Some(&route.shard) {
+        Box::pin(snapshot::begin_distributed_read(backend, prepared, options.alone, deadline)).await?;
     }
-    propagate::prepare_write_capture(backend, prepared);
+    debug_assert!(
+        route.is_autocommit
+            || !snapshot::snapshot_predates_move(
+                &backend.catalog(),
+                &backend.state,
+                backend.remote_state.get(),
+                prepared
+            ),
+        "the shard may lack rows that have moved"
+    );
     remote_views::number_statement(backend, prepared);
     remote_routines::count_accesses(backend, prepared);
     compiled::begin_access(backend, prepared, bound)?;

@@ -29,9 +29,9 @@ use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_types::{Datum, TypeId};
 
 use crate::participant::connection::ExecutionMode;
-use crate::participant::forwarded;
 use crate::participant::local::LONG_TEXT_BYTES;
 use crate::participant::pool::{self, Participant};
+use crate::participant::{forwarded, loan};
 use crate::query::results::{self, RemoteResult};
 use crate::state::RemoteStateExt;
 use crate::transaction::{coordinator, deadlock, follower_reads};
@@ -96,12 +96,15 @@ impl ShardStatement {
     ) -> Result<Completed, Failure> {
         let Execution { shard, alone, deadline, .. } = execution;
         backend.remote_state.get_mut().skips_capture = true;
-        let participant = pool::acquire_participant(backend, shard, alone.is_some(), deadline).await;
+        let participant = match loan::borrower(backend) == Some(shard) {
+            true => loan::take(backend),
+            false => Box::pin(pool::acquire_participant(backend, shard, alone.is_some(), deadline)).await,
+        };
         backend.remote_state.get_mut().skips_capture = false;
         let mut participant = participant?;
         let called = match self.is_callable {
             true if participant.remote.can_forward() => {
-                self.forward(backend, &mut participant, execution, client).await
+                Box::pin(self.forward(backend, &mut participant, execution, client)).await
             }
             true => self.call(backend, &mut participant, execution, client).await,
             false => Ok(None),

@@ -97,6 +97,11 @@ impl QuerySnapshot {
         (self.time, self.is_adopted, self.has_written) = (None, false, true);
     }
 
+    /// Returns whether the transaction has no time, and would need none for a query of the shard that it has used.
+    pub(crate) fn is_unused(&self) -> bool {
+        self.at().is_none() && !(self.is_predicted || self.uses_catalog_shard)
+    }
+
     /// Returns the `read_at` of the participants that read at the time, if there is one.
     pub(crate) fn at(&self) -> Option<Timestamp> {
         self.time.as_ref().map(|time| time.at).or(self.is_adopted.then_some(Timestamp::MAX))

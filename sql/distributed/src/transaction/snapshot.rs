@@ -326,7 +326,7 @@ fn ensure_current_placement(backend: &mut Backend, prepared: &Prepared) -> Resul
 
 /// Returns whether rows of a statement's tables have moved since the transaction's snapshot. If each participant takes
 /// its own snapshot, only the existing ones count.
-fn snapshot_predates_move(
+pub(crate) fn snapshot_predates_move(
     catalog: &Catalog,
     transaction: &TransactionState,
     state: &DistributedState,

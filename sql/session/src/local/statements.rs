@@ -226,7 +226,11 @@ pub(crate) fn check_admitted(backend: &mut Backend, prepared: &Prepared) -> Resu
 }
 
 /// Returns the other core of this server that has the rows of a transaction's first statement on a shard.
-fn sibling_with_rows<'p>(backend: &Backend, prepared: &'p Prepared, params: &[Datum]) -> Option<&'p Arc<str>> {
+pub(crate) fn sibling_with_rows<'p>(
+    backend: &Backend,
+    prepared: &'p Prepared,
+    params: &[Datum],
+) -> Option<&'p Arc<str>> {
     let movement = &backend.session_state.get().movement;
     if movement.is_accepted
         || movement.progress.has_followed

@@ -2,6 +2,7 @@
 
 mod failures;
 mod handovers;
+mod loans;
 mod routing;
 mod visibility;
 
