@@ -27,7 +27,7 @@ def scenario(minutes: float, name: str, arguments: str = "") -> Step:
 
 
 def scale(minutes: float, layout: str, shards: str) -> Step:
-    sample = "{--seconds 2 --rounds 3|--transactions 5 --clients 4}"
+    sample = "{--seconds 2 --rounds 5|--transactions 5 --clients 4}"
     return scenario(minutes, "scale", f"--layout {layout} --shards {shards} --crossing 0,10 {sample}")
 
 
@@ -93,12 +93,15 @@ STEPS = {
     "workers-tpcc": suite(
         2, f"tpcc {WORKERS} --warehouses {{32|1}} --customers 300 --items 10000 --clients 32 --warm-up {{2|0}}"
     ),
-    "cores": scale(3, "cores", "{1,2,4,8|1,4}"),
+    "cores": scale(4, "cores", "{1,2,4,8|1,4}"),
     "machines": scale(4, "machines", "{1,2,4,8|1,4}"),
-    "cores-ledger": scale(1, "cores --ledger", "4"),
-    "machines-ledger": scale(1, "machines --ledger", "4"),
+    "machines-ledger": scale(1.2, "machines --ledger", "4"),
+    "machines-routine": scale(1.2, "machines --routine", "4"),
+    "machines-loaded": scale(1.5, "machines --load-all", "4"),
     "replicated-cores": scale(2, "replicated-cores", "4"),
     "replicated-machines": scale(2, "replicated-machines", "4"),
+    "replicated-machines-ledger": scale(2, "replicated-machines --ledger", "4"),
+    "replicated-machines-loaded": scale(2, "replicated-machines --load-all", "4"),
     "distributed": test(
         4, "distributed_queries::measurements::", "CAIRN_TPCH_PERMILLE={500|10} CAIRN_ROUNDS={3|1 CAIRN_ROWS=20000}"
     ),

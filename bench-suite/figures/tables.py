@@ -296,15 +296,24 @@ def workers(workers_pgbench: Output, workers_sysbench: Output, workers_tpcc: Out
 @block
 def capacity(
     cores: Output,
-    cores_ledger: Output,
     machines: Output,
     machines_ledger: Output,
+    machines_routine: Output,
+    machines_loaded: Output,
     replicated_cores: Output,
     replicated_machines: Output,
+    replicated_machines_ledger: Output,
+    replicated_machines_loaded: Output,
 ) -> str:
+    def cell(run: Output, blocks: str) -> str:
+        if blocks == CONTROL and run.name.endswith("loaded"):
+            return "the unit"
+        return run.format(rf"^\| +4 \| +{blocks} \|#.*\|# \|$", "{} ±{} %")
+
+    single = cores, machines, machines_ledger, machines_routine, machines_loaded
+    replicated = replicated_cores, replicated_machines, replicated_machines_ledger, replicated_machines_loaded
     rows: list[Row] = [
-        [f"`{run.name}`", *(projections(run, name)["4"] for name in [*PLACEMENTS, CONTROL])]
-        for run in (cores, cores_ledger, machines, machines_ledger, replicated_cores, replicated_machines)
+        [f"`{run.name}`", *(cell(run, blocks) for blocks in [*PLACEMENTS, CONTROL])] for run in single + replicated
     ]
     header = "Projection for four shards | Clients at the owner | 10 % cross shards | Random shard | Separate databases"
     return f"{table(header, rows)}\n\n![Projected rate against the number of shards](capacity.svg)"

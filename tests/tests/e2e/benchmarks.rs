@@ -75,7 +75,15 @@ fn every_everyday_query_runs() {
 
 fn transfers() -> scale::Workload {
     let protocol = "prepared".to_owned();
-    scale::Workload { crossing: vec![50], seconds: 1, transactions: Some(50), clients: 4, protocol, ledger: true }
+    scale::Workload {
+        crossing: vec![50],
+        seconds: 1,
+        transactions: Some(50),
+        clients: 4,
+        protocol,
+        ledger: true,
+        routine: false,
+    }
 }
 
 fn cells(table: &str) -> Vec<Vec<&str>> {
@@ -105,6 +113,7 @@ fn scale_compares_shards_with_a_plain_node() {
     let expected = [("1", "plain node"), ("2", "separate databases"), ("2", "50 % crossing"), ("2", "random shard")];
     assert_eq!(labels, expected, "{table}");
     assert_eq!((rows[0][2], rows[0][5]), ("1.00", "1.00"), "{table}");
+    assert!(rows.iter().all(|row| row.last() == Some(&"0")), "one round has no spread: {table}");
     assert!(rows.iter().all(|row| row[2..7].iter().all(is_number)), "{table}");
     assert!(rows[2..].iter().all(|row| row[7..].iter().all(is_number)), "{table}");
 }
@@ -120,7 +129,7 @@ fn scale_with_clients_on_all_shards_compares_them_with_separate_databases() {
         rounds: 1,
         load_all: true,
         settings,
-        workload: transfers(),
+        workload: scale::Workload { ledger: false, routine: true, ..transfers() },
     };
     let table = scale::measure(&options, directory.path()).expect("the benchmark runs and the balances add up");
     let rows = cells(&table);

@@ -74,6 +74,9 @@ pub struct Workload {
     /// Debit through a ledger table with a serial key, two foreign keys and a trigger.
     #[arg(long)]
     pub ledger: bool,
+    /// Send each transfer as one call of a PL/pgSQL function with the block's statements.
+    #[arg(long, conflicts_with = "ledger")]
+    pub routine: bool,
 }
 
 impl Workload {

@@ -7,8 +7,9 @@ use super::workload::{Bank, Placement, Rate};
 use crate::error::BenchError;
 use crate::server::query;
 
-/// The columns of the table. Those from `CPU us` onwards are per transaction.
-pub(super) const HEADER: [&str; 11] = [
+/// The columns of the table. Those from `CPU us` onwards are per transaction, except the last: half the range of the rounds'
+/// projections.
+pub(super) const HEADER: [&str; 12] = [
     "shards",
     "blocks",
     "projection",
@@ -20,6 +21,7 @@ pub(super) const HEADER: [&str; 11] = [
     "moves",
     "hand-overs",
     "WAL records",
+    "spread %",
 ];
 const COUNTERS: &str =
     "SELECT sum(messages), sum(connection_moves), sum(handovers), sum(wal_records) FROM cairn_stat_shards";
@@ -33,6 +35,8 @@ pub(super) struct Sample {
     idle: Duration,
     /// The growth of [`COUNTERS`]. It is empty if the server reports none.
     counters: Vec<f64>,
+    /// The CPU seconds per transaction in each round.
+    rounds: Vec<f64>,
 }
 
 impl Sample {
@@ -56,7 +60,8 @@ impl Sample {
         let rate = Rate { transactions, seconds: rates.iter().map(|rate| rate.seconds).fold(0.0, f64::max) };
         let counters = counters(deployment)?.iter().zip(counters_before).map(|(now, before)| now - before).collect();
         banks.iter().try_for_each(Bank::check_balances)?;
-        Ok(Self { rate, cpu: total.saturating_sub(idle), idle, counters })
+        let cpu: Duration = total.saturating_sub(idle);
+        Ok(Self { rate, cpu, idle, counters, rounds: vec![cpu.as_secs_f64() / transactions as f64] })
     }
 
     /// Adds another sample of the same servers and placement.
@@ -65,6 +70,7 @@ impl Sample {
         self.rate.seconds += other.rate.seconds;
         self.cpu += other.cpu;
         self.idle += other.idle;
+        self.rounds.extend(other.rounds);
         self.counters.resize(other.counters.len(), 0.0);
         self.counters.iter_mut().zip(other.counters).for_each(|(sum, count)| *sum += count);
     }
@@ -82,7 +88,10 @@ impl Sample {
             format!("{:.0}", self.micros_each(self.idle)),
         ];
         cells.extend(self.counters.iter().map(|count| format!("{:.3}", count / self.rate.transactions as f64)));
-        cells.resize(HEADER.len(), String::new());
+        cells.resize(HEADER.len() - 1, String::new());
+        let shares = || plain.rounds.iter().zip(&self.rounds).map(|(plain, own)| plain / own * cost);
+        let range: f64 = shares().fold(f64::MIN, f64::max) - shares().fold(f64::MAX, f64::min);
+        cells.push(format!("{:.0}", 50.0 * range));
         cells
     }
 

@@ -26,6 +26,15 @@ SELECT balance FROM account WHERE customer = :payer AND id = 1;
 INSERT INTO entry (customer, account, currency, amount) VALUES (:payer, 1, :currency, -1) RETURNING id;
 UPDATE account SET balance = balance + 1 WHERE customer = :payee AND id = 2;
 COMMIT;";
+const ROUTINE_CALL: &str = "SELECT transfer(:payer, :payee, :currency);";
+const ROUTINE: &str = "CREATE FUNCTION transfer(payer int, payee int, unit int) RETURNS bigint LANGUAGE plpgsql AS $$
+DECLARE available bigint; factor int; BEGIN
+    SELECT balance INTO available FROM account WHERE customer = payer AND id = 1;
+    SELECT rate INTO factor FROM currency WHERE id = unit;
+    UPDATE account SET balance = balance - 1 WHERE customer = payer AND id = 1;
+    UPDATE account SET balance = balance + 1 WHERE customer = payee AND id = 2;
+    RETURN available * factor;
+END $$;";
 
 /// How a client chooses the shards of a block.
 #[derive(Clone, Copy)]
@@ -104,7 +113,7 @@ impl<'a> Bank<'a> {
         let (database, clients) = (&shards.database, workload.clients * shards.loaded.len() as u32);
         let count: u32 = CUSTOMERS.next_multiple_of(clients * shards.count);
         let mut customers: Vec<u32> = (0..count).collect();
-        database.query(&schema(shards.tier.as_deref(), workload.ledger))?;
+        database.query(&schema(shards.tier.as_deref(), workload))?;
         if shards.tier.is_some() {
             customers = interleave_customers(database, shards.count as usize, count as usize)?;
             // A join with the global table runs on the shards once they have their replicas.
@@ -173,7 +182,11 @@ impl<'a> Bank<'a> {
     fn script(&self, placement: Placement) -> String {
         let (shards, owners) = (self.shards.count, self.shards.loaded.len() as u32);
         let clients = self.workload.clients * owners;
-        let block = if self.workload.ledger { LEDGER_BLOCK } else { BLOCK };
+        let block: &str = match self.workload {
+            Workload { ledger: true, .. } => LEDGER_BLOCK,
+            Workload { routine: true, .. } => ROUTINE_CALL,
+            _ => BLOCK,
+        };
         let (shard, crossing) = match placement {
             Placement::Fixed { crossing_percent } => (":owner".to_owned(), crossing_percent),
             Placement::Random => (format!("random(0, {shards} - 1)"), 0),
@@ -209,7 +222,7 @@ fn quote_identifier(name: &str) -> String {
 }
 
 /// Returns the statements that create the tables, in one transaction like a migration.
-fn schema(tier: Option<&str>, has_ledger: bool) -> String {
+fn schema(tier: Option<&str>, workload: &Workload) -> String {
     let sharded =
         tier.map(|tier| format!("DISTRIBUTED BY (customer) IN TIER {}", quote_identifier(tier))).unwrap_or_default();
     let global = if tier.is_some() { "DISTRIBUTED GLOBALLY" } else { "" };
@@ -218,7 +231,9 @@ fn schema(tier: Option<&str>, has_ledger: bool) -> String {
          CREATE TABLE currency (id int PRIMARY KEY, rate int) {global};
          INSERT INTO currency SELECT n, n FROM generate_series(1, 100) n;"
     );
-    if !has_ledger {
+    if workload.routine {
+        return accounts + ROUTINE;
+    } else if !workload.ledger {
         return accounts;
     }
     format!(
