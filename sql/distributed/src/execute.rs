@@ -100,7 +100,7 @@ async fn run_uncompiled(
     let alone = options.alone && !backend.in_block();
     let is_whole = alone && pool::has_no_local_work(&backend.state);
     if matches!(prepared.statement(), Some(Statement::Ddl(_))) {
-        return Ok(Err(propagate::fetch_rows_for_ddl(backend, prepared, params, alone, deadline).await?));
+        return Ok(Err(Box::pin(propagate::fetch_rows_for_ddl(backend, prepared, params, alone, deadline)).await?));
     }
     if backend.accesses_remote_tables(&prepared) {
         snapshot::open_distributed_snapshot(backend, deadline).await?;
@@ -148,7 +148,9 @@ async fn run_uncompiled(
         && routing::can_push_down(backend, &prepared, &mut statement)
     {
         if let Some(sets) = routing::pushdown_targets(backend, &location, &prepared, &mut statement, params)? {
-            return Ok(Ok(run_pushed_down(backend, &sets, &prepared, params, options, deadline, client).await?));
+            return Ok(Ok(
+                Box::pin(run_pushed_down(backend, &sets, &prepared, params, options, deadline, client)).await?
+            ));
         }
         if let Some(merge) = partial::choose_merge(backend, &mut statement, &prepared, params)? {
             let sets = routing::route_in_location(backend, &location, &mut statement, params)?.0.sets;
@@ -270,13 +272,13 @@ async fn run_on_coordinator(
         return Ok(Ok(modify::finish_write(backend, &whole, written.count, held, options, deadline, client).await?));
     }
     let prepared = if whole.may_have_stages() {
-        stages::run_stages_and_locks(backend, whole, params, deadline).await?
+        Box::pin(stages::run_stages_and_locks(backend, whole, params, deadline)).await?
     } else {
         whole
     };
     let Some(statement) = prepared.statement().filter(|_| locality::writes_remote_table(&prepared)) else {
         let is_source = query_snapshot::begin_source_query(backend, &prepared);
-        let gathered = gather::gather_remote_rows(backend, prepared, params, deadline).await;
+        let gathered = Box::pin(gather::gather_remote_rows(backend, prepared, params, deadline)).await;
         if is_source {
             query_snapshot::end_source_query(backend);
         }
@@ -289,19 +291,16 @@ async fn run_on_coordinator(
         && by_coordinator::has_subquery_in_clauses(statement)
         && let Some(apart) = statement.split_returning()
     {
-        return Ok(Ok(modify::write_with_returning_query(
-            backend, &prepared, apart, params, options, deadline, client,
-        )
-        .await?));
+        let write = modify::write_with_returning_query(backend, &prepared, apart, params, options, deadline, client);
+        return Ok(Ok(Box::pin(write).await?));
     }
     if let Statement::Insert(insert) = statement
         && !nests
         && insert::can_forward_insert_clauses(&backend.catalog(), insert, &prepared)
     {
-        return Ok(Ok(insert::insert_with_forwarded_clauses(
-            backend, insert, &prepared, params, options, deadline, client,
-        )
-        .await?));
+        let write =
+            insert::insert_with_forwarded_clauses(backend, insert, &prepared, params, options, deadline, client);
+        return Ok(Ok(Box::pin(write).await?));
     }
     let written = by_coordinator::run_remote_write(backend, &prepared, params, deadline).await?;
     options.describe_to(&prepared, client);

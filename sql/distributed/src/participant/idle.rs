@@ -32,10 +32,10 @@ pub(super) struct Login {
 
 /// A remote session outside any transaction.
 pub(super) struct IdleSession {
-    pub(super) login: Login,
+    pub(super) login: Box<Login>,
     pub(super) remote: Box<RemoteSession>,
     pub(super) removal: RemovalFlag,
-    pub(super) settings: SentSettings,
+    pub(super) settings: Box<SentSettings>,
     pub(super) sweeps: u32,
 }
 

@@ -96,7 +96,8 @@ pub(crate) fn restore_image(
     participants: Vec<(ParticipantImage, RemoteSession)>,
 ) {
     for (image, remote) in participants {
-        let mut participant = Participant::new(&image.shard, Box::new(remote), core.removal_flag(&image.shard));
+        let mut participant =
+            Participant::new(&image.shard, Box::new(remote), core.removal_flag(&image.shard), Box::default());
         participant.begin();
         image.steps.into_iter().for_each(|step| participant.remote.defer(step));
         (participant.settings.standard, participant.settings.variable) =

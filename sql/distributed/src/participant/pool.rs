@@ -141,12 +141,12 @@ pub(crate) struct SavedStatementState {
 /// A remote session, with the state that the coordinator tracks for it.
 pub(crate) struct Participant {
     pub(crate) replica_set: Arc<str>,
-    /// It is boxed, because each statement moves the participant out of the list and back.
+    /// The large fields are boxed, because each statement moves the participant out of the list and back.
     pub(crate) remote: Box<RemoteSession>,
     pub(crate) removal: RemovalFlag,
     /// `None` if the session came from another coordinator, and must be closed after the transaction.
-    login: Option<Login>,
-    pub(crate) settings: SentSettings,
+    login: Option<Box<Login>>,
+    pub(crate) settings: Box<SentSettings>,
     pub(crate) savepoints: RemoteSavepoints,
     /// The remote session is a participant of the current transaction.
     pub(crate) is_enlisted: bool,
@@ -162,13 +162,18 @@ pub(crate) struct Participant {
 }
 
 impl Participant {
-    pub(crate) fn new(replica_set: &Arc<str>, remote: Box<RemoteSession>, removal: RemovalFlag) -> Self {
+    pub(crate) fn new(
+        replica_set: &Arc<str>,
+        remote: Box<RemoteSession>,
+        removal: RemovalFlag,
+        settings: Box<SentSettings>,
+    ) -> Self {
         Self {
             replica_set: replica_set.clone(),
             remote,
             removal,
             login: None,
-            settings: SentSettings::default(),
+            settings,
             savepoints: RemoteSavepoints::default(),
             is_enlisted: false,
             newest: Timestamp::ZERO,
@@ -494,7 +499,7 @@ async fn connect_participant(
             backend.database.oid,
         ) {
             Some(IdleSession { login, remote, removal, settings, .. }) => {
-                Participant { login: Some(login), settings, ..Participant::new(replica_set, remote, removal) }
+                Participant { login: Some(login), ..Participant::new(replica_set, remote, removal, settings) }
             }
             None => Box::pin(backend.interruptible(deadline, open_participant(backend, replica_set))).await??,
         },
@@ -532,7 +537,10 @@ async fn open_participant(backend: &Backend, replica_set: &Arc<str>) -> Result<P
         None => databases::open_remote_session(core, replica, &login.user, login.database, out_of_band).await?,
     };
     history_limits::share_before_use(core, replica_set).await;
-    Ok(Participant { login: Some(login), ..Participant::new(replica_set, Box::new(remote), removal) })
+    Ok(Participant {
+        login: Some(Box::new(login)),
+        ..Participant::new(replica_set, Box::new(remote), removal, Box::default())
+    })
 }
 
 /// Enlists a remote session in the current transaction.

@@ -104,7 +104,7 @@ impl ShardStatement {
         let mut participant = participant?;
         let called = match self.is_callable {
             true if participant.remote.can_forward() => {
-                Box::pin(self.forward(backend, &mut participant, execution, client)).await
+                self.forward(backend, &mut participant, execution, client).await
             }
             true => self.call(backend, &mut participant, execution, client).await,
             false => Ok(None),

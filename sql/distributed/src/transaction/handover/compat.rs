@@ -36,7 +36,7 @@ pub fn adopt_transaction(backend: &mut Backend, handed: Option<HandedOverPartici
     let Some(handed) = handed else { return };
     let HandedOverParticipant { shard, pipe, cancel_key, settings, joined_at, has_work } = handed;
     let remote = super::resume(&backend.core, &shard, Box::new(pipe), cancel_key);
-    let mut participant = Participant::new(&shard, Box::new(remote), backend.core.removal_flag(&shard));
+    let mut participant = Participant::new(&shard, Box::new(remote), backend.core.removal_flag(&shard), Box::default());
     participant.begin();
     (participant.settings.standard, participant.newest, participant.has_work) = (settings.into(), joined_at, has_work);
     let state = backend.remote_state.get_mut();
