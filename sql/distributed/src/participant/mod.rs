@@ -7,7 +7,6 @@ pub(crate) mod databases;
 pub mod forwarded;
 pub(crate) mod idle;
 pub(crate) mod image;
-pub(crate) mod loan;
 pub(crate) mod local;
 pub(crate) mod pool;
 pub mod replica_sets;
@@ -17,3 +16,4 @@ pub(crate) mod session_context;
 pub mod settings;
 #[doc(hidden)]
 pub mod setup;
+pub(crate) mod sole;

@@ -27,7 +27,7 @@ use crate::dml::by_coordinator::has_coordinated_actions;
 use crate::dml::insert;
 use crate::participant::connection::ExecutionMode;
 use crate::participant::local::LONG_TEXT_BYTES;
-use crate::participant::{loan, pool, session_context};
+use crate::participant::{pool, session_context, sole};
 use crate::query::local_route::local_target;
 use crate::query::shard_statement::{Execution, ShardStatement};
 use crate::query::{replicas, routing};
@@ -144,7 +144,7 @@ pub(crate) fn choose_shard(backend: &Backend, prepared: &Prepared, params: &[Dat
     let route = route_of(prepared)?;
     match local_target(backend, route, params)? {
         Target::Shard(shard) => route.has_replicas_on(shard).then(|| shard.clone()),
-        Target::Any if let Some(shard) = loan::borrower(backend).filter(|shard| route.has_replicas_on(shard)) => {
+        Target::Any if let Some(shard) = sole::shard(backend).filter(|shard| route.has_replicas_on(shard)) => {
             Some(shard.clone())
         }
         Target::Any => replicas::shard_for_global_query(backend, prepared).filter(|shard| route.has_replicas_on(shard)),

@@ -18,7 +18,7 @@ use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::transaction::state::TransactionState;
 use cairn_sql_types::{Datum, SqlError};
 
-use crate::participant::loan;
+use crate::participant::sole;
 use crate::platform::needs_shards;
 use crate::query::admission::{Admission, admission};
 use crate::query::compiled::{self, Compiled};
@@ -91,8 +91,8 @@ async fn execute(
     let (Compiled::Unchanged(unchanged), Some(bound)) = (&*route.compiled, prepared.statement()) else {
         unreachable!("`classify` admits only statements that are sent unchanged")
     };
-    // A transaction that is this statement, or that is lent to its shard, uses the snapshot of that shard.
-    if !route.is_autocommit && loan::borrower(backend) != Some(&route.shard) {
+    // A transaction that is this statement, or has no other participant, uses the snapshot of that shard.
+    if !route.is_autocommit && sole::shard(backend) != Some(&route.shard) {
         Box::pin(snapshot::begin_distributed_read(backend, prepared, options.alone, deadline)).await?;
     }
     debug_assert!(

@@ -31,7 +31,7 @@ use cairn_sql_types::{Datum, TypeId};
 use crate::participant::connection::ExecutionMode;
 use crate::participant::local::LONG_TEXT_BYTES;
 use crate::participant::pool::{self, Participant};
-use crate::participant::{forwarded, loan};
+use crate::participant::{forwarded, sole};
 use crate::query::results::{self, RemoteResult};
 use crate::state::RemoteStateExt;
 use crate::transaction::{coordinator, deadlock, follower_reads};
@@ -96,8 +96,8 @@ impl ShardStatement {
     ) -> Result<Completed, Failure> {
         let Execution { shard, alone, deadline, .. } = execution;
         backend.remote_state.get_mut().skips_capture = true;
-        let participant = match loan::borrower(backend) == Some(shard) {
-            true => loan::take(backend),
+        let participant = match sole::shard(backend) == Some(shard) {
+            true => sole::take(backend),
             false => Box::pin(pool::acquire_participant(backend, shard, alone.is_some(), deadline)).await,
         };
         backend.remote_state.get_mut().skips_capture = false;

@@ -2,8 +2,8 @@
 
 mod failures;
 mod handovers;
-mod loans;
 mod routing;
+mod sole_participant;
 mod visibility;
 
 use cairn_tests::{Client, Cluster};

@@ -1,4 +1,5 @@
-//! Transactions that a coordinator lends to one shard. Each test runs on its own shard and on another, with and without loans.
+//! Transactions whose statements go straight to their only shard. Each test runs on the coordinator's own shard and on another,
+//! with and without the fast paths.
 
 use cairn_tests::Client;
 
@@ -19,7 +20,7 @@ fn balance(bank: &Bank, shard: usize) -> String {
 }
 
 #[test]
-fn a_lent_transaction_keeps_its_isolation_level() {
+fn a_transaction_keeps_its_isolation_level() {
     on_each_shard(&mut Bank::start(1), |bank, client, [first, _]| {
         for (level, seen) in [("read committed", "1"), ("repeatable read", "0"), ("serializable", "0")] {
             bank.admin.ok("update account set n = 0");
@@ -33,7 +34,7 @@ fn a_lent_transaction_keeps_its_isolation_level() {
 }
 
 #[test]
-fn a_lent_transaction_sees_no_half_of_a_commit_on_a_second_shard() {
+fn a_transaction_sees_no_half_of_a_commit_on_a_second_shard() {
     on_each_shard(&mut Bank::start(1), |bank, client, [first, second]| {
         client.ok("begin");
         (0..2).for_each(|_| assert_eq!(client.ok(&balance(bank, first)).text(), "0"));
@@ -53,7 +54,7 @@ fn a_lent_transaction_sees_no_half_of_a_commit_on_a_second_shard() {
 }
 
 #[test]
-fn a_lent_transaction_never_misses_the_rows_of_a_table_that_was_moved_since() {
+fn a_transaction_never_misses_the_rows_of_a_table_that_was_moved_since() {
     on_each_shard(&mut Bank::start(1), |bank, client, [first, _]| {
         let id: String = bank.accounts[first].clone();
         bank.admin.ok("create table late (id int primary key); insert into late select generate_series(1, 100)");
@@ -70,7 +71,7 @@ fn a_lent_transaction_never_misses_the_rows_of_a_table_that_was_moved_since() {
 }
 
 #[test]
-fn triggers_and_routines_of_a_lent_transaction_keep_their_savepoints_settings_and_views() {
+fn triggers_and_routines_keep_their_savepoints_settings_and_views() {
     let mut bank = Bank::start(1);
     bank.admin.ok(
         "create table rate (id int primary key, n int) distributed globally; insert into rate values (1, 10);

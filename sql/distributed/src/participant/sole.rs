@@ -1,11 +1,10 @@
-//! Lent transactions. While one shard has run all statements of a transaction, the coordinator *lends* it to that shard.
+//! The sole participant of a transaction. While one shard has run all statements, it has the transaction's only snapshot.
 //!
-//! The participant then has the only snapshot, so a statement needs no snapshot stage, and neither a search for a remote
-//! session nor its enlistment. The coordinator lists the tables, hashes the key and passes the statement on. That includes
-//! the statements of triggers and routines, whose bodies the coordinator interprets.
+//! A further statement there needs no snapshot stage, and neither a search for a remote session nor its enlistment. The
+//! coordinator lists the tables, hashes the key and passes the statement on, also for a trigger or a routine.
 //!
-//! A loan has no state of its own, so nothing has to end it. Once the transaction uses a second shard or a common snapshot,
-//! or the catalog changes, [`borrower`] no longer finds one, and statements pass all stages again.
+//! This is derived from the transaction's state each time, so nothing has to end it. Once the transaction uses a second shard
+//! or a common snapshot, or the catalog changes, [`shard`] finds none, and statements pass all stages again.
 
 use std::sync::Arc;
 
@@ -18,9 +17,9 @@ use crate::state::RemoteStateExt;
 use crate::transaction::query_snapshot;
 use crate::transaction::snapshot::SnapshotMode;
 
-/// Returns the shard to which the transaction is lent.
+/// Returns the shard of the sole participant, if the transaction's statements can go straight to it.
 #[inline]
-pub(crate) fn borrower(backend: &Backend) -> Option<&Arc<str>> {
+pub(crate) fn shard(backend: &Backend) -> Option<&Arc<str>> {
     let state = backend.remote_state.get();
     let ([only], Some(active)) = (&state.participants[..], backend.state.active_ref()) else { return None };
     let is_usable = only.is_enlisted && !(only.holds_snapshot || only.removal.is_set() || state.lost_participant);
@@ -36,18 +35,18 @@ pub(crate) fn borrower(backend: &Backend) -> Option<&Arc<str>> {
     (is_allowed && is_usable && has_only_snapshot && knows_catalog()).then_some(&only.replica_set)
 }
 
-/// Takes the participant of a lent transaction for one statement, like `acquire_participant`.
+/// Takes the sole participant for one statement, like `acquire_participant`. [`shard`] must have found one.
 #[inline]
 pub(crate) fn take(backend: &mut Backend) -> Result<Participant, SqlError> {
     debug_assert!(
-        borrower(backend).is_some_and(|shard| !query_snapshot::is_needed(backend, std::slice::from_ref(shard))),
+        shard(backend).is_some_and(|shard| !query_snapshot::is_needed(backend, std::slice::from_ref(shard))),
         "the statement needs a common snapshot"
     );
     let state = backend.remote_state.get_mut();
     if !state.only_reads {
         state.query_snapshot.begin_write();
     }
-    let participant: Participant = state.participants.pop().expect("a lent transaction has a participant");
+    let participant: Participant = state.participants.pop().expect("the transaction has a participant");
     let mut participant: Participant = pool::synchronize(backend, participant)?;
     backend.remote_state.get_mut().count_request(&mut participant);
     Ok(participant)
