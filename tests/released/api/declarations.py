@@ -6,6 +6,8 @@ from collections.abc import Iterator
 from tree_sitter import Node
 
 COMMENTS = ("line_comment", "block_comment")
+# Starts the line of a hidden field. No new snapshot records one, but it still satisfies a snapshot that has it.
+HIDDEN = "hidden "
 
 
 def text(node: Node | None) -> str:
@@ -77,7 +79,9 @@ def facts(node: Node, attributes: str) -> Iterator[str]:
         if is_public(body):
             yield f"fields {normalized(body)}"
     elif node.type == "struct_item":
-        yield from (f"field {normalized(part)}" for part in parts if is_public(part))
+        for part, marks in members(body):
+            if is_public(part):
+                yield f"{HIDDEN if 'doc(hidden)' in marks else ''}field {normalized(part)}"
         closed = parts if all(map(is_public, parts)) else None
     if closed is not None and "non_exhaustive" not in attributes:
         yield " ".join(["only", *sorted(map(name_of, closed))])

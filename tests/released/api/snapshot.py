@@ -7,6 +7,7 @@ from itertools import groupby
 from pathlib import Path
 
 from crates import Crates, Item
+from declarations import HIDDEN
 
 HERE = Path(__file__).resolve().parent
 NOT_OFFERED = ("tests", "bench-suite")
@@ -24,7 +25,8 @@ def libraries(workspace: Path) -> dict[str, Path]:
 
 
 def all_facts(crates: Crates) -> set[Fact]:
-    return {(path, line) for path, item in crates.public_items() for line in ("", *item.facts)}
+    items = crates.public_items()
+    return {(path, line.removeprefix(HIDDEN)) for path, item in items for line in ("", *item.facts)}
 
 
 def new_facts(crates: Crates, released: set[Fact]) -> set[Fact]:
@@ -38,7 +40,7 @@ def new_facts(crates: Crates, released: set[Fact]) -> set[Fact]:
             (crates.roots[path.split("::")[0]] is not item.root(), not path.endswith(f"::{item.name}"), len(path), path)
             for path in aliases
         )
-        found |= {(best, line) for line in item.facts}
+        found |= {(best, line) for line in item.facts if not line.startswith(HIDDEN)}
     return found - released
 
 

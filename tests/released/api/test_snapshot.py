@@ -8,7 +8,7 @@ from snapshot import all_facts, new_facts
 RELEASED = """
 mod inner {
     #[derive(Clone)] pub struct Open { pub a: u8 }
-    pub struct Opaque { pub b: u8, hidden: u8 }
+    pub struct Opaque { pub b: u8, hidden: u8, #[doc(hidden)] pub sibling: u8 }
     pub enum Kind { One(u8) }
     pub trait Engine { fn get(&self); fn scan(&self) {} }
 }
@@ -49,6 +49,7 @@ class Comparison(unittest.TestCase):
         for old, new in [
             ("inner", "moved"),
             ("hidden: u8", "hidden: u16, pub more: u8"),
+            (", #[doc(hidden)] pub sibling: u8", ""),
             ("path: &Path", "\n mut file: &std::path::Path,\n"),
             ("fn get(&self);", "fn get(&self); fn more(&self) {}"),
             ("Opaque, Open}", "*}"),
