@@ -147,6 +147,22 @@ fn portals_stop_at_their_row_limit() {
 }
 
 #[test]
+fn a_portal_returns_every_row_of_a_result_that_is_too_large_to_buffer() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    client.ok("create table wide (id int primary key, pad text);
+               insert into wide select id, repeat(md5(id::text), 1000) from generate_series(1, 200) id");
+    // For one of these counts, it is the last row that overflows the buffer.
+    for count in [200, 130, 131, 132, 133, 134] {
+        // This moves to the analytics executor at a call that the core has not run.
+        client.ok("select md5(repeat(pad, 3)) from wide where id < 20");
+        let query = parse(&format!("select id, pad from wide where id <= {count}"));
+        client.write(&[query, bind(), execute(1), execute(0), sync()].concat()).expect("sent");
+        assert_eq!(kinds(&client.read_to_ready().expect("answered")), format!("12Ds{}CZ", "D".repeat(count - 1)));
+    }
+}
+
+#[test]
 fn a_write_whose_rows_come_in_portions_keeps_its_tag() {
     let (_server, mut client) = server_with_table();
     let insert = parse("insert into t select generate_series(101, 103) returning *");

@@ -371,6 +371,7 @@ impl Run<'_> {
         progress.offloaded_calls += u32::from(may_leave && is_call);
         let may_offload = can_resume
             && progress.offloaded_calls <= routing::OFFLOADED_CALLS_MAX
+            && backend.offloaded.has_pending()
             && !backend.offloaded.calls.has_pending();
         match stop {
             Stop::Aside if may_leave && is_call && !may_offload => return Ok(Next::Escalate),

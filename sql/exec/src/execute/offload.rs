@@ -61,6 +61,11 @@ impl OffloadedCalls {
         Err(offloaded())
     }
 
+    /// Returns whether a call has suspended the statement. Other work that is too long for the core records none.
+    pub(crate) fn has_pending(&self) -> bool {
+        self.pending.borrow().is_some()
+    }
+
     /// Discards the results that the suspended expression does not need again.
     pub(crate) fn discard_unused(&self) {
         self.results.borrow_mut().retain_mut(|(.., is_used)| std::mem::take(is_used));
@@ -72,12 +77,15 @@ impl OffloadedCalls {
         self.calls.discard_consumed();
     }
 
-    /// Discards all cached results.
+    /// Discards all cached results, and a call that was not run.
     #[inline]
     pub fn clear(&self) {
         let mut done = self.results.borrow_mut();
         if !done.is_empty() {
             done.clear();
+        }
+        if self.has_pending() {
+            self.pending.take();
         }
         self.calls.clear();
         self.calls.end_inline_calls();

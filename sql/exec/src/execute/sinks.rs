@@ -83,7 +83,14 @@ impl<'a> ClientOutput<'a> {
         if tries_single_row && let Some(done) = plan.execute_single_row(exec, sink)? {
             return Ok(done);
         }
-        plan.execute_with_rows(exec, rows, sink)
+        let done: Done = plan.execute_with_rows(exec, rows, sink)?;
+        if self.must_escalate() { Err(Stop::Slow) } else { Ok(done) }
+    }
+
+    /// Returns whether the sink has stopped the query early, because it has buffered too much.
+    #[inline]
+    fn must_escalate(&self) -> bool {
+        self.can_escalate && self.buffered_bytes > BUFFERED_BYTES_MAX
     }
 
     /// Takes back all rows.
@@ -102,10 +109,10 @@ impl<C: Client> RowSink for ClientSink<'_, '_, C> {
         } else {
             let row = row.to_datums()?;
             output.buffered_bytes += row_bytes(&row);
-            if output.can_escalate && output.buffered_bytes > BUFFERED_BYTES_MAX {
-                return Err(large::offloaded());
-            }
             buffer_row(&mut output.pending, row)?;
+            if output.must_escalate() {
+                return Ok(Flow::Enough);
+            }
         }
         Ok(if output.sent < output.rows_wanted { Flow::More } else { Flow::Enough })
     }
