@@ -65,8 +65,14 @@ fn a_transaction_never_continues_without_the_writes_of_an_interrupted_shard() {
                    distributed by (account) in tier hot");
     let mut client = bank.cluster.connect_accepted(1);
     let mut refused = 0;
-    for id in bank.accounts.clone() {
+    for id in &bank.accounts {
         bank.admin.ok(&format!("insert into line values ({id}, 1, 0), ({id}, 2, 0)"));
+    }
+    // The shard has the timeout too. If it reports that first, its part survives, so a round may refuse nothing.
+    for (turn, id) in bank.accounts.clone().iter().cycle().take(20).enumerate() {
+        if turn >= 2 && refused >= 2 {
+            break;
+        }
         let update = |n: u32| format!("update line set price = 5 where account = {id} and n = {n}");
         for read in [format!("select sum(price) from line where account = {id}"), "select sum(price) from line".into()]
         {
