@@ -95,6 +95,7 @@ STEPS = {
     ),
     "cores": scale(4, "cores", "{1,2,4,8|1,4}"),
     "machines": scale(4, "machines", "{1,2,4,8|1,4}"),
+    "cores-ledger": scale(1.2, "cores --ledger", "4"),
     "machines-ledger": scale(1.2, "machines --ledger", "4"),
     "machines-routine": scale(1.2, "machines --routine", "4"),
     "machines-loaded": scale(1.5, "machines --load-all", "4"),

@@ -296,6 +296,7 @@ def workers(workers_pgbench: Output, workers_sysbench: Output, workers_tpcc: Out
 @block
 def capacity(
     cores: Output,
+    cores_ledger: Output,
     machines: Output,
     machines_ledger: Output,
     machines_routine: Output,
@@ -310,13 +311,17 @@ def capacity(
             return "the unit"
         return run.format(rf"^\| +4 \| +{blocks} \|#.*\|# \|$", "{} ±{} %")
 
-    single = cores, machines, machines_ledger, machines_routine, machines_loaded
+    single = cores, cores_ledger, machines, machines_ledger, machines_routine, machines_loaded
     replicated = replicated_cores, replicated_machines, replicated_machines_ledger, replicated_machines_loaded
     rows: list[Row] = [
         [f"`{run.name}`", *(cell(run, blocks) for blocks in [*PLACEMENTS, CONTROL])] for run in single + replicated
     ]
     header = "Projection for four shards | Clients at the owner | 10 % cross shards | Random shard | Separate databases"
-    return f"{table(header, rows)}\n\n![Projected rate against the number of shards](capacity.svg)"
+    method = (
+        "Each cell sums five alternating samples of two seconds, and ± is half their range. `routine` sends each "
+        "transfer as one function call. In the `loaded` rows, every shard and every separate database has clients."
+    )
+    return f"{table(header, rows)}\n\n{method}\n\n![Projected rate against the number of shards](capacity.svg)"
 
 
 @block
