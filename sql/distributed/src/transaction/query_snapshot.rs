@@ -19,6 +19,7 @@ use std::time::Instant;
 use cairn_sql_binder::tree::Statement;
 use cairn_sql_binder::utility::{IsolationLevel, Utility};
 use cairn_sql_catalog::cluster_version::Feature;
+use cairn_sql_catalog::schema::Distribution;
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::execute::locality::writes_remote_table;
 use cairn_sql_exec::plan::prepared::Prepared;
@@ -51,7 +52,7 @@ pub(crate) struct QuerySnapshot {
     is_adopted: bool,
     /// The coordinator's own snapshot when `time` was chosen. A wait for an advisory lock can advance it.
     local: Timestamp,
-    /// Whether a statement has used an undistributed table.
+    /// Whether a statement has needed the catalog shard: see [`needs_catalog_shard`].
     uses_catalog_shard: bool,
     /// Whether a statement has changed or locked rows.
     has_written: bool,
@@ -153,6 +154,17 @@ pub(crate) fn end_source_query(backend: &mut Backend) {
     state.query_snapshot.begin_write();
 }
 
+/// Returns whether a statement needs the catalog shard to read at the transaction's time. That shard reads its own rows of
+/// a global table. Without a time the commit validates such a read, but with one it may skip the validation.
+fn needs_catalog_shard(backend: &Backend, prepared: &Prepared) -> bool {
+    let catalog = backend.catalog();
+    let mut tables = prepared.tables().iter().filter_map(|used| catalog.table(used.table));
+    uses_catalog_shard(&catalog, prepared)
+        || backend.remote_state.get().query_snapshot.at().is_some()
+            && leads_catalog_shard(&backend.core)
+            && tables.any(|table| table.distribution == Distribution::Globally)
+}
+
 /// Records what a statement is about to do. A query of undistributed tables gets the snapshot of the other shards.
 pub(crate) async fn begin_statement(
     backend: &mut Backend,
@@ -170,8 +182,9 @@ pub(crate) async fn begin_statement(
         backend.remote_state.get_mut().only_reads = true;
         return Ok(());
     }
-    let (catalog, state) = (backend.catalog(), backend.remote_state.get_mut());
-    let (own, is_local) = (&mut state.query_snapshot, uses_catalog_shard(&catalog, prepared));
+    let (catalog, is_local) = (backend.catalog(), needs_catalog_shard(backend, prepared));
+    let state = backend.remote_state.get_mut();
+    let own = &mut state.query_snapshot;
     own.uses_catalog_shard |= is_local;
     let is_query = match utility {
         Some(Utility::Copy(copy)) => !copy.from,

@@ -134,3 +134,28 @@ fn abort_is_reported_after_remote_locks_are_released() {
         }
     });
 }
+
+/// A global table without a primary key has no replicas, so a block that reads it moves to the catalog shard.
+#[test]
+fn handed_over_block_reads_global_tables_at_the_time_of_its_shards() {
+    scripted(Swarm { coordinators: Coordinators::Everywhere, forms_cold: true, ..Swarm::fixed(3, 0, MILLI) }, |run| {
+        let mut writer = Session::open(run, COORDINATOR);
+        writer.ok(run, "create table t (id int primary key, n int) distributed by (id) in tier hot");
+        writer.ok(run, "create table g (n int) distributed globally");
+        writer.ok(run, "insert into t select generate_series(1, 30), 0; insert into g values (0)");
+        run.run_for(3 * SECOND);
+        let changes = [
+            ("update g set n = n + 1", Ok("1")),
+            ("update g set n = n + 1; update t set n = n + 1 where id = 1", Err("40001")),
+        ];
+        for (handovers, (change, expected)) in (1..).zip(changes) {
+            let mut reader = Session::open(run, &format!("{} clients", SHARDS[0]));
+            reader.ok(run, "begin isolation level serializable");
+            assert_eq!(reader.ok(run, "select sum(n) from t"), "0");
+            writer.ok(run, change);
+            assert_eq!(reader.ask(run, "select n from g").as_deref().map_err(String::as_str), expected, "{change}");
+            reader.ok(run, "commit");
+            assert_eq!(run.world.total(ShardCounter::Handovers), handovers);
+        }
+    });
+}
