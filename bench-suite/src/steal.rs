@@ -35,6 +35,25 @@ impl Disturbed {
         (again + kept > 0)
             .then(|| format!("CPU steal: {again} samples were repeated, and {kept} affected samples were kept"))
     }
+
+    /// Returns the first result of `sample` without CPU steal, or that of the last repetition.
+    pub(crate) fn repeat<T>(&mut self, mut sample: impl FnMut() -> Result<T, BenchError>) -> Result<T, BenchError> {
+        let mut left: usize = self.again_max;
+        loop {
+            let (begun, before) = (Instant::now(), Spent::now());
+            let result: T = sample()?;
+            if before.share_stolen_until(Spent::now()) <= SHARE_MAX {
+                return Ok(result);
+            }
+            if left == 0 {
+                self.kept += 1;
+                return Ok(result);
+            }
+            left -= 1;
+            self.again += 1;
+            std::thread::sleep(begun.elapsed().min(PAUSE_MAX));
+        }
+    }
 }
 
 impl Run {
@@ -46,21 +65,13 @@ impl Run {
         &mut self,
         mut sample: impl FnMut(&mut Self) -> Result<(), BenchError>,
     ) -> Result<(), BenchError> {
-        for left in (0..=self.disturbed.again_max).rev() {
-            let (begun, before, lengths) = (Instant::now(), Spent::now(), self.lengths());
-            sample(self)?;
-            if before.share_stolen_until(Spent::now()) <= SHARE_MAX {
-                break;
-            }
-            if left == 0 {
-                self.disturbed.kept += 1;
-                break;
-            }
+        let (lengths, mut disturbed) = (self.lengths(), self.disturbed);
+        let done = disturbed.repeat(|| {
             self.cut(&lengths);
-            self.disturbed.again += 1;
-            std::thread::sleep(begun.elapsed().min(PAUSE_MAX));
-        }
-        Ok(())
+            sample(self)
+        });
+        self.disturbed = disturbed;
+        done
     }
 
     /// Returns the number of samples in each series.

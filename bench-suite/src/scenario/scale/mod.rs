@@ -27,6 +27,10 @@ use self::sample::{HEADER, Sample};
 use self::workload::{Bank, Placement, Shards};
 use crate::error::BenchError;
 use crate::server::binary;
+use crate::steal::Disturbed;
+
+/// How often a timed sample is repeated after CPU steal, which makes commit groups smaller and so raises the cost.
+const REPETITIONS_MAX: usize = 3;
 
 /// Options of `scale`.
 #[derive(Debug, Args)]
@@ -104,6 +108,8 @@ pub fn measure(options: &Options, directory: &Path) -> Result<String, BenchError
         })
     };
     let (plain, mut plain_bank) = load(Deployment::separate(&cairn, options, 1, &directory.join("plain"))?)?;
+    let again_max: usize = if options.workload.transactions.is_some() { 0 } else { REPETITIONS_MAX };
+    let mut disturbed = Disturbed { again_max, ..Disturbed::default() };
     let mut table = vec![HEADER.map(str::to_owned).to_vec()];
     for (position, &shards) in options.shards.iter().enumerate() {
         let place = |name: &str| directory.join(format!("{name}{position}"));
@@ -114,15 +120,18 @@ pub fn measure(options: &Options, directory: &Path) -> Result<String, BenchError
             options.workload.placements(shards).into_iter().map(|it| (it, Sample::default())).collect();
         // The speed of a machine drifts, so the samples that are compared alternate.
         for _ in 0..options.rounds {
-            baseline.add(Sample::take(&plain, &mut plain_bank, Placement::LOCAL)?);
-            control.add(Sample::take(&separate, &mut separate_bank, Placement::LOCAL)?);
+            baseline.add(disturbed.repeat(|| Sample::take(&plain, &mut plain_bank, Placement::LOCAL))?);
+            control.add(disturbed.repeat(|| Sample::take(&separate, &mut separate_bank, Placement::LOCAL))?);
             for (placement, sum) in &mut samples {
-                sum.add(Sample::take(&sharded, &mut bank, *placement)?);
+                sum.add(disturbed.repeat(|| Sample::take(&sharded, &mut bank, *placement))?);
             }
         }
         let unit: &Sample = if options.load_all { &control } else { &baseline };
         table.extend([baseline.cells(1, "plain node", unit), control.cells(shards, "separate databases", unit)]);
         table.extend(samples.iter().map(|(placement, sum)| sum.cells(shards, &placement.to_string(), unit)));
+    }
+    if let Some(note) = disturbed.note() {
+        eprintln!("{note}");
     }
     Ok(markdown(&table))
 }
