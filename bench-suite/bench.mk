@@ -4,7 +4,7 @@
 help::
 	@echo
 	@echo "Benchmarks (bench-suite/README.md; pass arguments in OPTIONS)"
-	@echo "  figures PG_BIN=DIR            measure and rewrite docs/performance.md (resumable; over three hours)"
+	@echo "  figures PG_BIN=DIR            measure and rewrite docs/performance.md (resumable; about two hours)"
 	@echo "  bench-quick, bench-full       run the main benchmarks and write an HTML report (minutes; hours)"
 	@echo "  bench-micro [BENCH=tree]      run the criterion benchmarks: $(MICRO_BENCHES)"
 	@echo "  bench-pgbench, bench-tpcc     compare transactions with PostgreSQL"
@@ -164,7 +164,7 @@ bench-full: bench-build bench-peers $(CARGO_TARGET_DIR)/tpch-1/lineitem
 # Unlike bench-build, this measures the server of `make build`. The wheel and the WebAssembly package come from dist/.
 figures: test-tools bench-tools bindings bench-library-build bench-peers
 	@scripts/install-tools tpcds
-	cargo test --release --workspace --test e2e --test it --no-run --message-format json-render-diagnostics \
+	cargo test --release --workspace --test e2e --no-run --message-format json-render-diagnostics \
 		>$(CARGO_TARGET_DIR)/test-programs.json
 	cargo build --release -p cairn -p cairn-bench-suite
 	python3 -B bench-suite/figures $(OPTIONS)

@@ -43,7 +43,6 @@ PROGRAMS = {
     "PEERS": f"{TARGET}/release/bench-peers",
     "BENCH_LIBRARY": f"{TARGET}/release/bench-library",
     "E2E": test_program("tests/tests/e2e/main.rs"),
-    "SIMULATOR_TESTS": test_program("tests/sim-tiers/tests/it/main.rs"),
     "DIST": "dist",
     "TOOLS": os.environ.get("CAIRN_TOOLS", f"{Path.home()}/.cache/cairn/tools"),
     "POSTGRES_BIN": os.environ.get("PG_BIN", ""),
@@ -68,7 +67,7 @@ def check_setup(is_tiny: bool) -> None:
 
 
 def warn_of_missing_programs() -> None:
-    built = "CAIRN_BIN", "SUITE", "PEERS", "BENCH_LIBRARY", "E2E", "SIMULATOR_TESTS"
+    built = "CAIRN_BIN", "SUITE", "PEERS", "BENCH_LIBRARY", "E2E"
     installed = "redis-server", "redis-benchmark", "tarantool", "sysbench", "valgrind", "strace", "ss", "node"
     packages = "cairn_embedded-*.whl", "cairn-wasm-*.tgz"
     missing = [f"${name}" for name in built if not shutil.which(os.environ[name].split(" ")[0])]
@@ -108,7 +107,7 @@ def measure(name: str, directory: Path, is_tiny: bool) -> bool:
 
 def write_plot(directory: Path, root: Path) -> None:
     plots = directory / "plots.json"
-    plots.write_text(json.dumps([capacity_plot(Output(directory / name)) for name in ("cores", "machines")]))
+    plots.write_text(json.dumps([capacity_plot(Output(directory / "machines"))]))
     (root / "docs/capacity.svg").write_text(capture(os.environ["SUITE"], "plot", plots) + "\n")
 
 
@@ -128,7 +127,7 @@ def generate(name: str, directory: Path, root: Path) -> str:
 
 
 def write_pages(directory: Path, root: Path) -> bool:
-    """Rewrites each block whose steps have finished. Returns whether all those of the default steps were rewritten."""
+    """Rewrites each block whose steps have finished. Returns whether all were rewritten."""
     kept = []
 
     def replace(found: re.Match[str]) -> str:
@@ -136,7 +135,7 @@ def write_pages(directory: Path, root: Path) -> bool:
             return f"<!-- measured: {found[1]} -->\n{generate(found[1], directory, root)}\n<!-- end -->"
         except NoFigure as error:
             print(f"block {found[1]} keeps its older figures: {error}")
-            kept.append(found[1].replace("_", "-"))
+            kept.append(found[1])
             return found[0]
 
     for page in (root / PERFORMANCE, root / README):
@@ -148,7 +147,7 @@ def write_pages(directory: Path, root: Path) -> bool:
                 (root / file).unlink(missing_ok=True)
     capture(os.environ["SUITE"], "figures", root / PERFORMANCE)
     print(f"written: {root / PERFORMANCE}; check that its prose agrees with the figures")
-    return all(name in STEPS and not STEPS[name].is_default for name in kept)
+    return not kept
 
 
 def copy_pages(root: Path) -> Path:
@@ -170,7 +169,7 @@ def main() -> None:
         parser.error(f"unknown steps: {', '.join(sorted(unknown))}")
     if options.list:
         for name, step in STEPS.items():
-            print(f"{name:17}{step.minutes:4.1f}{' ' if step.is_default else '*'} {command_of(name, options.tiny)}")
+            print(f"{name:28}{step.minutes:4.1f}{' ' if step.is_default else '*'} {command_of(name, options.tiny)}")
         print(f"{sum(step.minutes for step in STEPS.values() if step.is_default):.0f} minutes; * runs only if named")
         return
     os.environ.update(PROGRAMS | os.environ)

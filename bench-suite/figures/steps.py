@@ -31,12 +31,17 @@ def scale(minutes: float, layout: str, shards: str) -> Step:
     return scenario(minutes, "scale", f"--layout {layout} --shards {shards} --crossing 0,10 {sample}")
 
 
-def test(minutes: float, name: str, variables: str = "", program: str = "$E2E") -> Step:
-    return Step(minutes, f"cd tests && {variables} {program} --include-ignored --nocapture --test-threads 1 {name}")
+def test(minutes: float, name: str, variables: str = "") -> Step:
+    return Step(minutes, f"cd tests && {variables} $E2E --include-ignored --nocapture --test-threads 1 {name}")
 
 
 def with_tpch(factor: float, step: Step) -> Step:
     return step._replace(command=f"$SUITE tpch-data $DATA --scale {{{factor}|0.01}} && {step.command}")
+
+
+def generated(minutes: float, engine: str, queries: int) -> Step:
+    arguments = f"--seed 337946580 --engine {engine} --queries {{{queries}|20}}"
+    return Step(minutes, f"scripts/with-postgres scripts/slow-queries $CAIRN_BIN {arguments}")
 
 
 ANALYTICS = "--subjects memtx,postgres,duckdb --rounds {4|1}"
@@ -47,23 +52,28 @@ WORKERS = "--subjects memtx@1,memtx@2,memtx@4,memtx@8 --rounds 1 --seconds {10|1
 PAPERS = "art lsm-compaction group-commit hybrid-indexes concurrency-control"
 
 STEPS = {
-    "pgbench": suite(68, f"pgbench --modes prepared --count false {THROUGHPUT} {{|--scale 1}}"),
-    "tpcc": suite(
+    "pgbench": suite(
         15,
-        f"tpcc --subjects memtx,postgres-read-committed,postgres-serializable {THROUGHPUT} --warm-up {{8|1}} "
-        "{|--warehouses 1 --customers 30 --items 1000}",
+        "pgbench --scripts select-only,tpcb-like --clients 8 --modes prepared --count false "
+        f"{THROUGHPUT} {{|--scale 1}}",
+    ),
+    "tpcc": suite(
+        8,
+        f"tpcc --subjects memtx,postgres-read-committed,postgres-serializable --clients 8 {THROUGHPUT} "
+        "--warm-up {8|1} {|--warehouses 1 --customers 30 --items 1000}",
     ),
     "keyvalue": suite(
         1.5,
-        "keyvalue --subjects memtx,vinyl,postgres,redis,tarantool,sqlite --workloads get,put,bank --clients 8 "
+        "keyvalue --subjects memtx,vinyl,postgres,redis,tarantool,sqlite --workloads get,put,bank --clients 1 "
         "--millis {1000|50 --rows 1000}",
         "$PEERS",
     ),
     "app": suite(2, f"app --subjects memtx,postgres {APPLICATION}"),
-    "app-small": suite(0.5, "app --subjects memtx,postgres --scale {0.1|0.002} --millis {50|1}"),
     "forum": suite(3, f"forum {APPLICATION}"),
     "parcels": suite(2, f"parcels --subjects memtx,postgres {APPLICATION}"),
-    "sysbench": suite(31, f"sysbench {THROUGHPUT} {{|--rows 1000}}"),
+    "sysbench": suite(7, f"sysbench --scripts oltp_update_index {THROUGHPUT} {{|--rows 1000}}"),
+    "generated-memtx": generated(3, "memtx", 1000),
+    "generated-vinyl": generated(2, "vinyl", 300),
     "vectors": suite(1.5, "vectors --subjects memtx,postgres --rows {50000|300}"),
     "tpch": with_tpch(1, suite(6, f"tpch --data $DATA {ANALYTICS}")),
     "everyday": suite(2, "everyday --subjects memtx,duckdb --rounds {4|1} --scale {0.5|0.01}"),
@@ -77,25 +87,19 @@ STEPS = {
     "cluster": scenario(2, "measure-cluster", "{20|1} --seconds {3|1}"),
     "syncs": scenario(0.3, "count-syncs"),
     "joining": scenario(1, "measure-joining", "{1|0}"),
-    "data-centres": test(3, "two_data_centres_and_an_arbiter_keep_writing three_data_centres_survive"),
     "subscription": Step(0.5, "SCALE={10|1} TRANSACTIONS={5000|50} scripts/subscription-rates $CAIRN_BIN"),
     "streams": Step(
         1.5, "ROWS={5000000|1000} MESSAGES={500000|5000} scripts/stream-costs $CAIRN_BIN $TOOLS/python/bin/python"
     ),
     "slot": scenario(3, "count-instructions", "--slot --no-consumer"),
-    "reader-cores": scenario(0.7, "measure-cores", "{3|1} --clients 32 --threads 2"),
     "workers-pgbench": suite(
         4, f"pgbench {WORKERS} --scripts tpcb-like --modes prepared --count false --clients 64 --scale {{64|1}}"
-    ),
-    "workers-sysbench": suite(
-        2, f"sysbench {WORKERS} --scripts oltp_read_write --distribution uniform --clients 64 --rows {{200000|1000}}"
     ),
     "workers-tpcc": suite(
         2, f"tpcc {WORKERS} --warehouses {{32|1}} --customers 300 --items 10000 --clients 32 --warm-up {{2|0}}"
     ),
-    "cores": scale(4, "cores", "{1,2,4,8|1,4}"),
+    "cores": scale(1.2, "cores", "4"),
     "machines": scale(4, "machines", "{1,2,4,8|1,4}"),
-    "cores-ledger": scale(1.2, "cores --ledger", "4"),
     "machines-ledger": scale(1.2, "machines --ledger", "4"),
     "machines-routine": scale(1.2, "machines --routine", "4"),
     "machines-loaded": scale(1.5, "machines --load-all", "4"),
@@ -107,7 +111,6 @@ STEPS = {
         4, "distributed_queries::measurements::", "CAIRN_TPCH_PERMILLE={500|10} CAIRN_ROUNDS={3|1 CAIRN_ROWS=20000}"
     ),
     "compute": test(0.5, "routines_run_on_the_compute_instance", "CAIRN_CALLS={1000|50}"),
-    "messages": test(3, "size::{hundreds|sixteen}", program="$SIMULATOR_TESTS"),
     "moves": scenario(1.2, "measure-moves", "{10|1}"),
     "recovery": suite(2, "recovery --rounds 1 --megabytes {250|1}"),
     "recovery-large": suite(3.5, "recovery --rounds 1 --states image --subjects memtx,postgres --megabytes {2000|2}"),
@@ -130,9 +133,7 @@ STEPS = {
         "$PEERS",
     ),
     "vinyl": suite(1, "engines --using vinyl --counted-rows 0 --seconds 0 {|--rows 1000 --operations 1000}"),
-    # These need a checkout of ClickBench, or another build.
-    "clickbench": Step(
-        4, f"$SUITE clickbench --definition $CLICKBENCH {ANALYTICS} {{|--rows 1000}} --results $OUT", is_default=False
-    ),
+    "instructions": Step(3, "$SUITE count-instructions --table $CAIRN_BIN {|--rows select-only}"),
+    # This needs another build.
     "papers": Step(15, f"for name in {PAPERS}; do make paper NAME=$name; done", is_default=False),
 }

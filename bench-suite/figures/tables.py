@@ -124,11 +124,11 @@ def environment(tpch: Output, keyvalue: Output) -> str:
 @block
 def pgbench(pgbench: Output) -> str:
     """`bench-suite figures` fills the inner markers."""
-    ours, theirs = (number(pgbench.median(name, "flushes", "tpcb-like prepared 32")) for name in (MEMTX, POSTGRES))
+    ours, theirs = (number(pgbench.median(name, "flushes", "tpcb-like prepared 8")) for name in (MEMTX, POSTGRES))
     assert pgbench.result_file
     return (
         f"<!-- figures: ../bench-suite/results/{pgbench.result_file.name} tps -->\n<!-- end of figures -->\n\n"
-        f"{sampling(pgbench)} With 32 clients on `tpcb-like`, memtx needs {ours} disk flushes per commit and "
+        f"{sampling(pgbench)} On `tpcb-like`, memtx needs {ours} disk flushes per commit and "
         f"PostgreSQL {theirs}."
     )
 
@@ -138,7 +138,7 @@ def tpcc(tpcc: Output) -> str:
     subjects = MEMTX, "postgres-read-committed", "postgres-serializable"
     rates = table(
         "Clients | memtx, SERIALIZABLE | PostgreSQL, READ COMMITTED | PostgreSQL, SERIALIZABLE",
-        ([count, *(with_spread(tpcc, name, "tpmC", f".* {count}") for name in subjects)] for count in ("8", "32")),
+        [["8", *(with_spread(tpcc, name, "tpmC", ".*") for name in subjects)]],
     )
     return f"{rates}\n\n{sampling(tpcc)}"
 
@@ -148,22 +148,22 @@ def keyvalue(keyvalue: Output) -> str:
     subjects = {MEMTX: "memtx", VINYL: "vinyl", POSTGRES: "PostgreSQL", "redis": "Redis", "sqlite WAL": "SQLite"}
     if keyvalue.samples("tarantool", "ops/s"):
         subjects["tarantool"] = "Tarantool"
-    cases = {"Read one row": "get 8", "Update one row": "put 8", "Transfer between two rows": "bank 8"}
+    cases = {"Read one row": "get 1", "Update one row": "put 1", "Transfer between two rows": "bank 1"}
     return table(
-        " | ".join(["Workload", *subjects.values()]),
-        ([label, *(keyvalue.median(name, "ops/s", case) for name in subjects)] for label, case in cases.items()),
+        " | ".join(["Median latency, µs", *subjects.values()]),
+        ([label, *(with_spread(keyvalue, name, "p50 us", case) for name in subjects)] for label, case in cases.items()),
     )
 
 
 @block
-def applications(app: Output, app_small: Output, forum: Output, parcels: Output) -> str:
+def applications(app: Output, forum: Output, parcels: Output) -> str:
     def row(label: str, run: Output, engine: str = MEMTX) -> Row:
         found = ratios(run, engine, POSTGRES)
         slowest = sorted(found, key=found.__getitem__, reverse=True)[:2]
         memory = number(run.median(engine, "MiB") / run.median(POSTGRES, "MiB")) if run in (forum, parcels) else ""
         return [label, geometric_mean(found.values()), "; ".join(f"{s}: {number(found[s])}" for s in slowest), memory]
 
-    rows = [row("Shop", app), row("Shop, a tenth of the rows", app_small), row("Forum", forum)]
+    rows = [row("Shop", app), row("Forum", forum)]
     rows += [row("Forum, vinyl", forum, VINYL), row("Parcels", parcels)]
     return table("Cairn / PostgreSQL | Time, geometric mean | Slowest steps | Resident memory / database size", rows)
 
@@ -175,11 +175,14 @@ def sysbench(sysbench: Output) -> str:
         [f"`{script}`", *(with_spread(sysbench, name, "tps", script) for name in subjects.values())]
         for script in sysbench.samples(POSTGRES, "tps")
     ]
-    retries = number(sysbench.median(MEMTX, "retries", "oltp_read_write"))
-    return (
-        f"{table(' | '.join(['Transactions per second, 8 clients', *subjects]), rows)}\n\n"
-        f"{sampling(sysbench)} In `oltp_read_write`, memtx has {retries} retries per transaction."
-    )
+    return f"{table(' | '.join(['Transactions per second, 8 clients', *subjects]), rows)}\n\n{sampling(sysbench)}"
+
+
+@block
+def generated(generated_memtx: Output, generated_vinyl: Output) -> str:
+    runs = {"memtx": generated_memtx, "vinyl": generated_vinyl}
+    rows: list[Row] = [[engine, *run.find("^all# # # #% #")[-1]] for engine, run in runs.items()]
+    return table("Cairn / PostgreSQL | Queries counted | Geometric mean | Median | Above 2, % | Worst", rows)
 
 
 @block
@@ -216,45 +219,36 @@ def tpcds(tpcds: Output) -> str:
 
 
 @block
-def clickbench(clickbench: Output) -> str:
-    return rounds_table("ClickBench on a million synthetic rows, seconds", clickbench)
-
-
-@block
 def isolation(beside: Output, interference: Output) -> str:
-    def rate(case: str) -> str:
-        tps, p99 = (beside.median(MEMTX, metric, f"pgbench {case}") for metric in ("tps", "p99 us"))
-        return f"{number(tps)} tps (p99 {p99 / 1000:.1f} ms)"
+    def p99(case: str) -> str:
+        return f"{beside.median(MEMTX, 'p99 us', f'pgbench {case}') / 1000:.1f} ms"
 
     alone, loaded = (number(beside.median(MEMTX, "report ms", f"report {case}")) for case in ("nothing", "a tenth.*"))
     return table("Concurrent load | p99, ms | Maximum, ms", interference.find("^(.+?) +99 % below# ms, longest#")) + (
-        f"\n\npgbench reaches {rate('nothing')} alone, and {rate('endless reports')} while two connections repeat nine "
-        f"TPC-H queries at scale factor 0.2. These take {alone} ms alone, and {loaded} ms beside a tenth of that load."
+        f"\n\npgbench's p99 latency is {p99('nothing')} alone, and {p99('endless reports')} while two connections "
+        f"repeat nine TPC-H queries at scale factor 0.2. These take {alone} ms alone, and {loaded} ms beside a tenth "
+        "of pgbench's load. Each of these is the median of four samples of three seconds."
     )
 
 
 @block
-def replication(cluster: Output, syncs: Output, joining: Output, data_centres: Output) -> str:
+def replication(cluster: Output, syncs: Output, joining: Output) -> str:
     def per_commit(clients: int) -> str:
         each = number(median(syncs.numbers(f"^{clients} clients.*:# syncs")))
         return cluster.format(f"^{clients} clients:# messages", f"{{}} messages in total; {each} syncs per instance")
 
-    ours, theirs = (number(median(cluster.numbers(f"{name}#"))) for name in ("three replicas", "standby"))
-    writes = data_centres.find("the longest write took#(m?s)")
-    longest = max(float(time) / (1000 if unit == "ms" else 1) for time, unit in writes)
     rows: list[Row] = [
         ["Idle", cluster.format("^idle: (.*)")],
         ["Per commit, 1 client", per_commit(1)],
         ["Per commit, 64 clients", per_commit(64)],
         ["Writes resume after the leader is killed", cluster.format("^leader killed: (.*)")],
         ["Writes resume after a planned shutdown", cluster.format("as planned: (.*)")],
-        ["`pgbench -N`, 8 clients", f"{ours} tps; PostgreSQL with one synchronous standby: {theirs}"],
     ]
-    copy = "A second replica copies {} GB in {} s. The leader runs {} tps before, {} during and {} after the copy."
+    gigabytes, seconds, before, during = joining.find("^# GB copied in# s.*:# before,# during")[-1]
     return (
         f"{table('Three replicas | Result', rows)}\n\n"
-        f"{joining.format('^# GB copied in# s.*:# before,# during.*,#', copy)} "
-        f"With a data centre killed or frozen, the longest write to all shards takes {longest:.1f} s."
+        f"In one run, a second replica copies {gigabytes} GB in {seconds} s. Meanwhile the leader runs `pgbench -N` at "
+        f"{100 * float(during) / float(before):.0f} % of its earlier rate."
     )
 
 
@@ -277,7 +271,7 @@ def streams(subscription: Output, streams: Output, slot: Output) -> str:
 
 
 @block
-def workers(workers_pgbench: Output, workers_sysbench: Output, workers_tpcc: Output) -> str:
+def workers(workers_pgbench: Output, workers_tpcc: Output) -> str:
     def row(name: str, run: Output, rate: str) -> Row:
         def ceiling(threads: int) -> float:
             return run.median(f"{MEMTX}@{threads}", rate) / run.median(f"{MEMTX}@{threads}", "busiest thread CPUs")
@@ -287,7 +281,6 @@ def workers(workers_pgbench: Output, workers_sysbench: Output, workers_tpcc: Out
 
     rows = [
         row("`tpcb-like`, 64 branches", workers_pgbench, "tps"),
-        row("sysbench `oltp_read_write`", workers_sysbench, "tps"),
         row("TPC-C, 32 small warehouses", workers_tpcc, "tpmC"),
     ]
     return table("Busiest thread; ceiling | 2 workers | 4 workers | 8 workers", rows)
@@ -296,7 +289,6 @@ def workers(workers_pgbench: Output, workers_sysbench: Output, workers_tpcc: Out
 @block
 def capacity(
     cores: Output,
-    cores_ledger: Output,
     machines: Output,
     machines_ledger: Output,
     machines_routine: Output,
@@ -311,7 +303,7 @@ def capacity(
             return "the unit"
         return run.format(rf"^\| +4 \| +{blocks} \|#.*\|# \|$", "{} ±{} %")
 
-    single = cores, cores_ledger, machines, machines_ledger, machines_routine, machines_loaded
+    single = cores, machines, machines_ledger, machines_routine, machines_loaded
     replicated = replicated_cores, replicated_machines, replicated_machines_ledger, replicated_machines_loaded
     rows: list[Row] = [
         [f"`{run.name}`", *(cell(run, blocks) for blocks in [*PLACEMENTS, CONTROL])] for run in single + replicated
@@ -325,24 +317,18 @@ def capacity(
 
 
 @block
-def distribution(reader_cores: Output, distributed: Output, compute: Output, messages: Output, moves: Output) -> str:
+def distribution(distributed: Output, compute: Output, moves: Output) -> str:
     single, each, busiest = distributed.find(r"^total# (\[.*\]): the busiest process uses#")[-1]
     storage, computing = map(json.loads, compute.find(r"storage instances: (\[.*\]); of the compute instance:#")[-1])
-    seconds, gains = moves.numbers(" in# s:"), reader_cores.numbers("^# times:")
-    shards, per_transfer, idle = zip(*messages.find("# shards:# messages per transfer,#"))
+    seconds = moves.numbers(" in# s:")
     items = [
-        f"Without shards, two cores have {median(gains):.2f} times the point read capacity of one "
-        f"({min(gains):.2f} to {max(gains):.2f} in {len(gains)} rounds).",
         f"For TPC-H at scale factor 0.5 on four replica sets, the busiest process uses {busiest} of a single node's "
-        f"CPU time, and all five together {sum(json.loads(each)) / float(single):.1f} times.",
+        f"CPU time, and all five together {sum(json.loads(each)) / float(single):.1f} times, in the third run.",
         distributed.format(
             "process has#%", "In a join of two million-row tables off their keys, it has {} % of the total."
         ),
         f"Beside a compute instance, storage has {100 * sum(storage) / (sum(storage) + computing):.0f} % of the CPU "
         "time of a routine with 20,000 loop steps, one read and one write.",
-        f"On {shards[0]} to {shards[-1]} simulated shards, a transfer between two takes at most "
-        f"{max(map(float, per_transfer)):.1f} messages and an idle instance sends {max(map(float, idle)):.1f} per "
-        "second, apart from Raft, membership and the access rule.",
         f"`SET TIER` moves a million rows in {min(seconds):.0f} to {max(seconds):.0f} s. Of 200 transactions per "
         f"second, {sum(moves.numbers(',# failed')):.0f} fail, "
         f"and the longest takes {max(moves.numbers('took#')):.0f} ms.",
@@ -371,8 +357,13 @@ def baked(baked: Output) -> str:
 
 @block
 def library(library: Output, python: Output) -> str:
-    found = library.find(r"^(.+?) +Cairn# +(\w+) # +ratio")
-    rows: list[Row] = [[label, float(ours), f"{peer}: {number(float(theirs))}"] for label, ours, peer, theirs in found]
+    def row(label: str, ours: str, peer: str, theirs: str) -> Row:
+        figures = [float(ours), float(theirs)]
+        if rate := re.fullmatch(r"(.*)s/s, ((\d+) threads?)", label):
+            label, figures = f"µs per {rate[1]}, {rate[2]}", [1e6 * int(rate[3]) / figure for figure in figures]
+        return [label, figures[0], f"{peer}: {number(figures[1])}"]
+
+    rows = [row(*found) for found in library.find(r"^(.+?) +Cairn# +(\w+) # +ratio")]
     for call in ("point read", "executemany row"):
         ours, theirs = (python.format(f"^{module}:.* {call}#") for module in ("cairn.sqlite3", "sqlite3"))
         rows.append([f"Python, CPU µs per {call}", ours, f"sqlite3: {theirs}"])
@@ -422,11 +413,9 @@ def cql(cql: Output) -> str:
 @block
 def wal(log: Output) -> str:
     def row(case: str) -> Row:
-        rates = [log.median(name, "commits/s", case) for name in ("wal io_uring", "bare loop")]
-        latencies = [log.median(name, "p50 us", case) for name in ("wal io_uring", "bare loop")]
-        return [*case.split(), *rates, *latencies]
+        return [*case.split(), *(with_spread(log, name, "p50 us", case) for name in ("wal io_uring", "bare loop"))]
 
-    header = "Record bytes | Writers | WAL, commits/s | Bare loop | WAL, p50 µs | Bare loop"
+    header = "Record bytes | Writers | WAL, median latency in µs | Bare loop"
     return table(header, map(row, ("300 1", "300 64", "4096 64")))
 
 
@@ -449,3 +438,9 @@ def components(index: Output, vinyl: Output) -> str:
     ]
     text = "A vinyl write takes {:.1f} µs and a read {:.1f}, against {:.1f} and {:.1f} for RocksDB without versions."
     return f"{lookups}\n\n{text.format(*micros)}"
+
+
+@block
+def instructions(instructions: Output) -> str:
+    rows: list[Row] = [[f"`{name}`", count] for name, count in instructions.find(r"^\| (\S+) \|# \|$")]
+    return table("Workload | Thousands of instructions", rows)
