@@ -57,7 +57,7 @@ pub(crate) fn found(
     sent_to: Option<Vec<String>>,
 ) -> Result<Identity, Error> {
     let name = own.name.clone().unwrap_or_else(|| format!("{}_1_1", own.tier));
-    let (cluster, cluster_name) = (random(), config.cluster_name.clone());
+    let (cluster, cluster_name) = (random(), own.cluster_name.clone());
     let identity = Identity { cluster, cluster_name, id: 1, name: name.clone(), sent_to, arbiter: false };
     directory::found(config, storage, dir, &identity, own.member(1, name))?;
     tracing::info!(cluster = %identity.cluster_name, instance = %identity.name, "founded a cluster");

@@ -129,9 +129,11 @@ impl Membership {
         &self.identity.name
     }
 
-    /// Returns the name of its cluster.
+    /// Returns the name of its cluster, which is the same in all replica sets.
     pub fn cluster_name(&self) -> &str {
-        &self.identity.cluster_name
+        let Identity { cluster_name: group, sent_to, .. } = &self.identity;
+        // The group of a placed replica set is named CLUSTER.TIER.NUMBER.
+        sent_to.as_ref().and_then(|_| group.rsplitn(3, '.').nth(2)).unwrap_or(group)
     }
 
     /// Opens the engines of the instance. An arbiter has none.
@@ -295,8 +297,8 @@ async fn enter(
         Admission::Placed(placement) => placement,
     };
     let sent_to = Some(others.clone());
-    (own.cluster_name, own.name, own.arbiter) = (cluster_name.clone(), Some(name), false);
-    (config.cluster_name, config.replication_factor, config.peers) = (cluster_name, copies, others);
+    (own.cluster_name, own.name, own.arbiter) = (cluster_name, Some(name), false);
+    (config.replication_factor, config.peers) = (copies, others);
     if config.founds_cluster() {
         return found(config, storage, dir, own, sent_to);
     }

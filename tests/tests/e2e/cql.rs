@@ -103,6 +103,24 @@ fn the_last_write_wins_on_shards() {
     run(&server, address, python("timestamps"));
 }
 
+/// The Java driver refuses a host that reports another name than its first one.
+#[test]
+fn every_replica_set_reports_the_name_of_the_cluster() {
+    let mut cluster = Cluster::default();
+    for tier in ["default", "hot"] {
+        let mut instance = cluster.another(1);
+        instance.set_parameter("cluster.name", "shop");
+        instance.set_parameter("cluster.tier.hot.replication_factor", "1");
+        instance.set_parameter("instance.tier", tier);
+        let (instance, address) = start(instance);
+        let mut client = RawClient::log_in(address);
+        client.ask("SELECT cluster_name FROM system.local");
+        assert!(client.receive_frame().unwrap().1.ends_with(b"\0\0\0\x04shop"), "{tier}");
+        assert_eq!(instance.connect().ok("show cluster_name").text(), "shop");
+        cluster.instances.push(instance);
+    }
+}
+
 #[test]
 #[ignore = "make upgrade"]
 fn tables_get_write_timestamps_only_after_an_upgrade() {
@@ -288,12 +306,18 @@ impl RawClient {
         client
     }
 
-    /// Returns the stream of the next response, and its error code if it has one.
-    fn receive(&mut self) -> io::Result<(u8, Option<i32>)> {
+    /// Returns the header and the body of the next response.
+    fn receive_frame(&mut self) -> io::Result<([u8; 9], Vec<u8>)> {
         let mut header = [0u8; 9];
         self.0.read_exact(&mut header)?;
         let mut body = vec![0u8; u32::from_be_bytes(header[5..].try_into().unwrap()) as usize];
         self.0.read_exact(&mut body)?;
+        Ok((header, body))
+    }
+
+    /// Returns the stream of the next response, and its error code if it has one.
+    fn receive(&mut self) -> io::Result<(u8, Option<i32>)> {
+        let (header, body) = self.receive_frame()?;
         Ok((header[3], (header[4] == 0).then(|| i32::from_be_bytes(body[..4].try_into().unwrap()))))
     }
 
