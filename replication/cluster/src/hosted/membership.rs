@@ -33,6 +33,14 @@ pub(crate) struct ShardRequest {
     stored: Vec<u32>,
 }
 
+impl ShardRequest {
+    /// Returns whether a host in the primary replica set would replace this existing shard without having its rows.
+    /// Other instances restore the shards that are numbered beyond the host's cores, and may have done so already.
+    fn conflicts_with(&self, set: &ReplicaSet) -> bool {
+        set.tier == TIER && if self.stored.contains(&set.number) { !set.is_awaited() } else { set.number <= self.cores }
+    }
+}
+
 /// Waits until this instance leads, and then gives its replica set shards unless it has some.
 pub async fn request_shards(replica: &Replica, cores: u32, stored: Vec<u32>) -> Result<(), Error> {
     let host = replica.config.peer_address();
@@ -113,13 +121,10 @@ impl PeerListener {
         if let Some(old) = reports.iter().find(|report| !report.release.version().has(Feature::HOSTED_SHARDS)) {
             return Ok(Answer::Later(format!("{} runs an earlier release", old.reporter)));
         }
-        let mut numbers = request.stored;
-        // Other instances may restore the shards that are numbered beyond this host's cores.
-        let is_restorable = |set: &ReplicaSet| numbers.contains(&set.number) || set.number > request.cores;
-        let is_other = |set: &&ReplicaSet| set.tier == TIER && !(set.is_awaited() && is_restorable(set));
-        if let Some(set) = sets.iter().find(is_other).filter(|_| hosts.tier.is_none()) {
+        if let Some(set) = sets.iter().find(|set| request.conflicts_with(set)).filter(|_| hosts.tier.is_none()) {
             return Err(format!("cannot create per-core shards: the data directory lacks replica set {}", set.name()));
         }
+        let mut numbers = request.stored;
         numbers.extend(1 + u32::from(hosts.tier.is_some())..=request.cores);
         numbers.sort_unstable();
         numbers.dedup();
@@ -224,5 +229,24 @@ impl PeerListener {
             }
         }
         self.expel_instance(name).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn another_instance_may_restore_a_further_shard_first() {
+        let request = ShardRequest { host: "a:1".to_owned(), cores: 2, stored: vec![1, 3] };
+        let other = SetInstance { name: "b".to_owned(), address: "b:1".to_owned(), failure_domain: Default::default() };
+        let conflicts = |instances: &[SetInstance]| {
+            [1, 2, 3, 4].map(|number| {
+                let (tier, instances) = (TIER.to_owned(), instances.to_vec());
+                request.conflicts_with(&ReplicaSet { tier, number, copies: 1, instances, leaves: false, weight: None })
+            })
+        };
+        assert_eq!(conflicts(&[]), [false, true, false, false]);
+        assert_eq!(conflicts(&[other]), [true, true, true, false]);
     }
 }
