@@ -32,6 +32,7 @@ use crate::TICK;
 use crate::credentials::Credentials;
 use crate::frames::{self, Kind};
 use crate::handshake::{Answer, Request, dial};
+use crate::hosted::{EXPELLED, MemberKey};
 
 /// Pause before reconnecting to a member.
 const RETRY: Duration = Duration::from_millis(100);
@@ -254,7 +255,9 @@ impl Lane {
                 Ok(_) => {}
                 Err(error) => {
                     let reason = error.reason();
-                    if self.logs_failures && reason != logged {
+                    // The refusal of an expelled member advises to empty the directory, which is wrong for its host.
+                    let was_replaced = MemberKey::of(&self.own).is_some() && reason.ends_with(EXPELLED);
+                    if self.logs_failures && !was_replaced && reason != logged {
                         tracing::warn!(%reason, "cannot reach another instance");
                         logged = reason;
                     }
