@@ -186,5 +186,5 @@ fn deadlock_error(cycle: &[i32]) -> SqlError {
     let lines: Vec<String> = cycle.iter().zip(cycle.iter().cycle().skip(1)).map(line).collect();
     SqlError::new(SqlState::DEADLOCK_DETECTED, "deadlock detected")
         .detail(lines.join("\n"))
-        .hint("See server log for query details.")
+        .hint("The transaction might succeed if retried.")
 }

@@ -641,7 +641,7 @@ impl Core {
         let lines: Vec<String> = cycle.iter().enumerate().map(line).collect();
         SqlError::new(SqlState::DEADLOCK_DETECTED, "deadlock detected")
             .detail(lines.join("\n"))
-            .hint("See server log for query details.")
+            .hint("The transaction might succeed if retried.")
     }
 }
 
