@@ -243,6 +243,32 @@ fn pgbench_continues_while_a_tier_is_resized() {
     println!("1 to {instances} instances and back: {} transactions, the longest took {longest} ms", times.len());
 }
 
+#[test]
+fn a_replica_set_without_rows_keeps_no_copy_of_a_type() {
+    let cluster = Cluster::with_coordinators(1, 2);
+    let mut client = cluster.connect(0);
+    let resize = |client: &mut Client, weight: &str, expected: &str| {
+        cluster.command(&["weight", "hot/2", weight]).expect("the replica set exists");
+        let unfinished = "select count(*) from cairn_share where state <> 'balanced'";
+        eventually(60, expected, || shares(client).starts_with(expected) && client.ok(unfinished).value() == "0");
+    };
+    let create =
+        |columns: &str| format!("create table item (id int primary key, {columns}) distributed by (id) in tier hot");
+    client.ok("create type pair as (a int); create type mood as enum ('calm'); create type other as enum ('glad')");
+    client.ok(&create("p pair, m mood"));
+    // A copy that the rebalancer has created has no record, so no background task would drop it.
+    for (weight, expected) in [("0", "hot/1,3000,3000"), ("1", "hot/1,1500,1500"), ("0", "hot/1,3000,3000")] {
+        resize(&mut client, weight, expected);
+    }
+    client.ok("drop table item; drop type pair, mood");
+    client.ok(&create("m other"));
+    client.ok("insert into item select generate_series(1, 100), 'glad'");
+    resize(&mut client, "1", "hot/1,1500,1500");
+    client.ok("alter type other rename to mood");
+    client.ok("create table pair (id int primary key) distributed by (id) in tier hot");
+    assert_eq!(client.ok("select count(*) from item where m = 'glad'::mood").value(), "100");
+}
+
 /// Freezes a replica set while it is receiving its part of the table `used`, and checks that writes to that table
 /// continue.
 fn assert_frozen_target_blocks_no_writer(place: &str) {

@@ -179,6 +179,24 @@ fn session_settings_apply_on_participants() {
 }
 
 #[test]
+fn a_new_table_replaces_a_leftover_copy_of_a_type() {
+    let tiers = Tiers::start(&[]);
+    let (mut client, mut there) = (tiers.coordinator.connect(), tiers.connect_directly(0));
+    client.ok("create table first (id int) in tier cold");
+    let mark = "select obj_description(to_regclass('first'), 'pg_class')";
+    eventually(60, "the participant has committed", || there.ok(mark).rows[0][0].is_some());
+    let mark = there.ok(mark).value().to_owned();
+    for (name, definition) in [("pair", "(a int)"), ("mood", "enum ('calm')")] {
+        there.ok(&format!("create type {name} as {definition}"));
+        let create = format!("create table {name} (id int) in tier cold");
+        assert!(client.query(&create).is_err(), "the type is not this database's");
+        there.ok(&format!("comment on type {name} is '{mark}'"));
+        client.ok(&format!("{create}; insert into {name} values (1)"));
+        assert_eq!(client.ok(&format!("table {name}")).text(), "1");
+    }
+}
+
+#[test]
 fn tables_created_directly_on_a_participant_are_preserved() {
     let tiers = Tiers::start(&[]);
     let (mut client, mut there) = (tiers.coordinator.connect(), tiers.connect_directly(0));

@@ -336,6 +336,9 @@ async fn free_renamed_table_names(
 
 /// Returns the command that frees a table name on a replica set. Fails with 42P07 if this database did not create
 /// the existing relation.
+///
+/// A type with the ownership mark is a leftover too, because the table has its name in the catalog. A replica set keeps
+/// such copies if it was unreachable when its last table left.
 async fn free_remote_table_name(
     backend: &mut Backend,
     replica_set: &Arc<str>,
@@ -343,7 +346,14 @@ async fn free_remote_table_name(
     deadline: Option<Instant>,
 ) -> Result<String, Failure> {
     let mark = recovery::cluster_id(&backend.core).await?;
-    check_remote_name(backend, replica_set, name, &foreign_object_query("class", name, &mark), deadline).await?;
+    let foreign = foreign_object_query("class", name, &mark);
+    let own_type = format!("SELECT 1 WHERE obj_description(to_regtype({}), 'pg_type') = '{mark}'", quote_string(name));
+    if has_remote_row(backend, replica_set, &format!("{foreign} UNION ALL {own_type}"), deadline).await? {
+        if has_remote_row(backend, replica_set, &own_type, deadline).await? {
+            return Ok(format!("DROP TYPE {name} CASCADE"));
+        }
+        return Err(name_taken_error(replica_set, name));
+    }
     Ok(format!("DROP TABLE IF EXISTS {name} CASCADE"))
 }
 
@@ -566,14 +576,18 @@ async fn check_remote_name(
     others: &str,
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
-    if !has_remote_row(backend, replica_set, others, deadline).await? {
-        return Ok(());
+    match has_remote_row(backend, replica_set, others, deadline).await? {
+        true => Err(name_taken_error(replica_set, name)),
+        false => Ok(()),
     }
+}
+
+fn name_taken_error(replica_set: &str, name: &str) -> Failure {
     let message = format!("relation, type or function {name} already exists on replica set \"{replica_set}\"");
-    Err(SqlError::new(SqlState::DUPLICATE_TABLE, message)
+    SqlError::new(SqlState::DUPLICATE_TABLE, message)
         .detail("The existing object was not created by this database.")
         .hint("Choose another name, or drop the object on that replica set.")
-        .into())
+        .into()
 }
 
 /// Returns whether a query of a replica set's catalog returns a row. It sees the current transaction's changes.

@@ -20,6 +20,8 @@ use std::time::Duration;
 use cairn_base::fault;
 use cairn_sql_binder::RemoteTier;
 use cairn_sql_binder::ddl::{Ddl, SetTier};
+use cairn_sql_catalog::remote_ddl::RemoteSchema;
+use cairn_sql_catalog::remote_ddl::copies::needed_objects;
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_catalog::sharding::{BucketMap, BucketPlacement};
 use cairn_sql_catalog::{Catalog, Oid};
@@ -51,8 +53,8 @@ use crate::schema::{
     unused_copies,
 };
 use crate::state::CoreStateExt;
-use crate::transaction::deadlock;
 use crate::transaction::snapshot_placement::{ClosedGate, wait_for_snapshot_readers};
+use crate::transaction::{deadlock, recovery};
 
 pub(super) const APPLICATION_NAME: &str = "cairn moves rows";
 
@@ -99,11 +101,17 @@ enum Step {
     DelegateKeys([Arc<Table>; 2]),
 }
 
-/// Tables, by qualified name, that remain to be dropped from departing replica sets. No step depends on such a replica
-/// set, because it may be down.
+/// What remains to be dropped from departing replica sets. No step depends on such a replica set, because it may be
+/// down.
 struct PendingDrops {
     replica_sets: Vec<Arc<str>>,
+    leftovers: Leftovers,
+}
+
+/// Tables that have left a replica set, by qualified name, and the types and routines that they needed there.
+struct Leftovers {
     names: Vec<String>,
+    objects: BTreeSet<Oid>,
 }
 
 impl Step {
@@ -434,11 +442,10 @@ async fn run_rebalance_step(backend: &mut Backend, except: &BTreeSet<Oid>) -> Re
     let left =
         with_catalog_lock(backend, async |backend| apply_rebalance_step(backend, except, &mut gate).await).await?;
     drop(gate);
-    if let Some(PendingDrops { replica_sets, names }) = left {
+    if let Some(PendingDrops { replica_sets, leftovers }) = left {
         for replica_set in &replica_sets {
-            let _ =
-                with_catalog_lock(backend, async |backend| drop_leftover_tables(backend, replica_set, &names).await)
-                    .await;
+            let _ = with_catalog_lock(backend, async |backend| drop_leftovers(backend, replica_set, &leftovers).await)
+                .await;
         }
     }
     Ok(())
@@ -479,13 +486,19 @@ pub(crate) async fn in_own_transaction<T>(
     }
 }
 
-/// Drops tables from a replica set, except those that the catalog has placed on it again.
-async fn drop_leftover_tables(backend: &mut Backend, replica_set: &Arc<str>, names: &[String]) -> Result<(), Failure> {
-    let catalog = backend.catalog();
+/// Drops tables, types and routines from a replica set, except those that the catalog needs there. The caller holds the
+/// catalog lock, so no other transaction is about to use them.
+async fn drop_leftovers(backend: &mut Backend, replica_set: &Arc<str>, leftovers: &Leftovers) -> Result<(), Failure> {
+    let (catalog, Leftovers { names, objects }) = (backend.catalog(), leftovers);
     let there = catalog.tables().filter(|table| table.is_on(replica_set));
     let there: BTreeSet<String> = there.map(|table| backend.qualified_table_name(table)).collect();
     let left = names.iter().filter(|name| !there.contains(*name));
-    let commands: Vec<String> = left.map(|name| format!("DROP TABLE IF EXISTS {name} CASCADE")).collect();
+    let mut commands: Vec<String> = left.map(|name| format!("DROP TABLE IF EXISTS {name} CASCADE")).collect();
+    if !objects.is_empty() {
+        let (remote, mark) =
+            (RemoteSchema { catalog: &catalog, cluster: replica_set }, recovery::cluster_id(&backend.core).await?);
+        commands.extend(objects.difference(&remote.needed_objects()).filter_map(|own| remote.drop_copy(*own, &mark)));
+    }
     propagate::run_participant_commands(backend, replica_set, &commands, Some(backend.core.instant() + DROP_TIMEOUT))
         .await
 }
@@ -630,14 +643,15 @@ async fn remove_tables_from_sets(
     let tiers = backend.core.remote_tiers();
     let (stay, go): (Vec<_>, _) =
         replica_sets.into_iter().partition(|one| tiers.iter().any(|tier| tier.weight(one) > 0));
-    let names: Vec<String> = tables.iter().map(|table| backend.qualified_table_name(table)).collect();
+    let names = tables.iter().map(|table| backend.qualified_table_name(table)).collect();
+    let leftovers = Leftovers { names, objects: needed_objects(&backend.catalog(), tables) };
     ping_replica_sets(backend, &stay).await?;
     lock_tables_for_rebalance(backend, tables).await?;
     change(backend).await?;
     for replica_set in &stay {
-        drop_leftover_tables(backend, replica_set, &names).await?;
+        drop_leftovers(backend, replica_set, &leftovers).await?;
     }
-    Ok(PendingDrops { replica_sets: go, names })
+    Ok(PendingDrops { replica_sets: go, leftovers })
 }
 
 pub(super) async fn ping_replica_sets(backend: &mut Backend, replica_sets: &[Arc<str>]) -> Result<(), Failure> {
