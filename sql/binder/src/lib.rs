@@ -59,6 +59,8 @@ mod labels;
 mod lock_query;
 pub mod merge;
 #[doc(hidden)]
+pub mod never_null;
+#[doc(hidden)]
 pub mod object;
 pub mod partial_aggregate;
 pub mod partition;

@@ -57,6 +57,28 @@ fn the_smaller_side_drives_a_semi_join() {
 }
 
 #[test]
+fn a_left_join_stops_at_a_match_that_is_null_rejects() {
+    let server = Server::start(&[]);
+    let mut client = connect(&server, "memtx");
+    let first_match = "select count(*) from t x left join t y on y.g = x.v + 993 where x.id <= 10 and y.id is null";
+    assert_reads(&mut client, first_match, "4", 16);
+    for executor in ["short", "analytics"] {
+        client.ok(&format!("set cairn.executor = {executor}"));
+        // Each value of `a` has over a thousand rows.
+        for from in [
+            "t x left join t y on y.a = x.a || repeat('?', x.id / 10000) where y.a is null",
+            "t y right join t x on y.a = x.a || repeat('?', x.id / 10000) where y.id is null",
+            "t x left join t y on y.a = x.a || repeat('?', x.id / 10000) left join t z on z.id = x.v where y.a is null",
+        ] {
+            let query = format!("select x.id, y.v from {from}");
+            let plan = client.ok(&format!("explain {query}")).text();
+            assert!(plan.contains("Anti"), "{executor}: {plan}");
+            assert_eq!(client.ok(&query).rows, [[Some("10000".to_owned()), None]]);
+        }
+    }
+}
+
+#[test]
 fn workers_that_claim_rows_by_two_columns_do_not_conflict() {
     let server = Server::start(&[]);
     for engine in ENGINES {

@@ -16,7 +16,7 @@ use rustc_hash::FxHashSet;
 use super::build::{conjunction, has_subquery, join_plans, one_row, rels};
 use super::condition::{conjuncts, implied};
 use super::order::{Unit, Waiting};
-use super::outer::{Late, make_inner, postpone, take_guards, with_guards};
+use super::outer::{Late, is_anti_join, make_inner, postpone, take_guards, with_guards};
 use super::scope::{Name, Plan, Slot, is_volatile};
 use super::{Domain, Lowerer};
 use crate::context::Run;
@@ -72,7 +72,7 @@ impl Lowerer {
         let mut late = self.early_semijoins(&mut units, late)?;
         let mut unit = self.in_order(units, waiting, &mut open, &mut late)?;
         for Late { right, on } in outer {
-            unit.plan = self.outer_join_to(unit.plan, JoinKind::Left, right, Some(on))?;
+            unit.plan = self.outer_join_to(unit.plan, JoinKind::Left, right, Some(on), &open)?;
             defined(right, &mut unit.rels);
             self.apply(&mut unit, &mut open)?;
         }
@@ -142,13 +142,15 @@ impl Lowerer {
             FromItem::Function { rel, calls, columns, ordinality, .. } => {
                 (self.function(one_row(), *rel, calls, columns, *ordinality)?, 100)
             }
-            FromItem::Join { kind: JoinKind::Right, left, right, on } if !guards.is_empty() => {
+            FromItem::Join { kind: JoinKind::Right, left, right, on }
+                if !guards.is_empty() || is_anti_join(left, on.as_ref(), open) =>
+            {
                 let preserved = self.filtered_side(right, guards)?;
-                (self.outer_join_to(preserved, JoinKind::Left, left, on.as_ref())?, UNKNOWN_ROWS)
+                (self.outer_join_to(preserved, JoinKind::Left, left, on.as_ref(), open)?, UNKNOWN_ROWS)
             }
             FromItem::Join { kind, left, right, on } => {
                 let left = self.filtered_side(left, guards)?;
-                (self.outer_join_to(left, *kind, right, on.as_ref())?, UNKNOWN_ROWS)
+                (self.outer_join_to(left, *kind, right, on.as_ref(), open)?, UNKNOWN_ROWS)
             }
         };
         Ok(Unit::new(plan, rels, rows))
@@ -165,20 +167,21 @@ impl Lowerer {
             FromItem::Join { kind: JoinKind::Left, left: preserved, right: nullable, on }
             | FromItem::Join { kind: JoinKind::Right, left: nullable, right: preserved, on } => {
                 let preserved = self.dependent_side(current, preserved, guards)?;
-                self.outer_join_to(preserved, JoinKind::Left, nullable, on.as_ref())
+                self.outer_join_to(preserved, JoinKind::Left, nullable, on.as_ref(), &[])
             }
             FromItem::Join { .. } => Err(SqlError::unsupported("a FULL JOIN that uses columns of an outer query")),
             _ => Err(SqlError::internal("unexpected lateral reference in FROM item")),
         }
     }
 
-    /// Plans an outer join whose left side is already planned.
+    /// Plans an outer join whose left side is already planned. The caller applies `above` to its rows.
     fn outer_join_to(
         &mut self,
         mut left_plan: Plan,
         kind: JoinKind,
         right: &FromItem,
         on: Option<&Tree>,
+        above: &[Tree],
     ) -> Result<Plan, SqlError> {
         let kind = match kind {
             JoinKind::Left => JoinType::Left,
@@ -228,6 +231,9 @@ impl Lowerer {
             });
             self.filters(&mut right_plan, &mine)?;
             conditions = others;
+            if is_anti_join(right, on, above) {
+                return self.unmatched_rows(left_plan, right_plan, &conditions);
+            }
         }
         self.join(left_plan, right_plan, kind, &conditions)
     }

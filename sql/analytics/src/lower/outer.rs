@@ -1,21 +1,27 @@
-//! Reduction of outer joins to inner joins, and postponement of left joins.
+//! Reduction of outer joins to inner joins and anti-joins, and postponement of left joins.
 //!
 //! ```text
 //! (a LEFT JOIN b ON p) JOIN c ON b.x = c.x  =  a JOIN b ON p JOIN c ON b.x = c.x         the condition rejects NULLs
 //! (a LEFT JOIN b ON p) JOIN c ON a.x = c.x  =  (a JOIN c ON a.x = c.x) LEFT JOIN b ON p  c may filter a first
+//! a LEFT JOIN b ON a.x = b.x WHERE b.x IS NULL  =  a ANTI JOIN b ON a.x = b.x, with NULL for the columns of b
 //! ```
 
 use std::sync::Arc;
 
+use cairn_sql_binder::never_null::{null_tested_column, rejects_matches};
 use cairn_sql_binder::tree::{Body, Cte, CteId, Distinct, Expr as Tree, FromItem, JoinKind, Query, RelId, Target};
 use cairn_sql_types::SqlError;
+use datafusion::common::{ExprSchema, JoinType, ScalarValue};
+use datafusion::logical_expr::{Expr, lit};
 use rustc_hash::FxHashSet;
 
-use super::build::{has_subquery, rels};
+use super::Lowerer;
+use super::build::{has_subquery, project, rels};
 use super::condition::conjuncts;
 use super::from::{defined, flatten, used};
-use super::scope::is_volatile;
+use super::scope::{Plan, Slot, is_volatile};
 use crate::context::Run;
+use crate::error;
 
 /// Finds a CTE in scope, if each reference to it is planned like a subquery.
 pub(super) type InlinedCte<'a> = &'a dyn Fn(CteId) -> Option<Arc<Cte>>;
@@ -48,6 +54,28 @@ pub(super) fn make_inner(items: &mut Vec<&FromItem>, conditions: &mut Vec<Tree>,
     }
 }
 
+/// Returns whether one of the conditions above a left join keeps only the rows without a match.
+pub(super) fn is_anti_join(nullable: &FromItem, on: Option<&Tree>, above: &[Tree]) -> bool {
+    above.iter().any(|condition| rejects_matches(condition, nullable, on))
+}
+
+impl Lowerer {
+    /// Plans the null-extended rows of a left join.
+    pub(super) fn unmatched_rows(&mut self, left: Plan, right: Plan, on: &[Tree]) -> Result<Plan, SqlError> {
+        let mut plan = self.join(left, right.clone(), JoinType::LeftAnti, on)?;
+        let mut columns: Vec<Expr> = plan.plan.schema().columns().into_iter().map(Expr::Column).collect();
+        for (name, slot) in right.scope {
+            let field = right.plan.schema().field_from_column(&slot.column).map_err(error::unwrap)?;
+            let (null, column) =
+                (ScalarValue::try_from(field.data_type()).map_err(error::unwrap)?, self.fresh_column());
+            columns.push(lit(null).alias(&column.name));
+            plan.scope.insert(name, Slot { column, nullable: true, ..slot });
+        }
+        plan.plan = project(plan.plan, columns)?;
+        Ok(plan)
+    }
+}
+
 /// Extracts the LEFT JOINs whose nullable side is used by no other item and by no condition on other items. Returns
 /// them in the order in which they must be applied.
 pub(super) fn postpone<'a>(items: &mut Vec<&'a FromItem>, conditions: &mut Vec<Tree>, run: &Run) -> Vec<Late<'a>> {
@@ -65,7 +93,7 @@ pub(super) fn postpone<'a>(items: &mut Vec<&'a FromItem>, conditions: &mut Vec<T
 }
 
 /// Takes the conditions that read only the preserved side of an outer join, if the join can fail for the rows that they
-/// reject. They must filter that side first.
+/// reject. They must filter that side first. Also takes `IS NULL`, which may make a join within that side an anti-join.
 pub(super) fn take_guards(item: &FromItem, conditions: &mut Vec<Tree>, inlined: InlinedCte<'_>) -> Vec<Tree> {
     let preserved = match item {
         FromItem::Join { kind: JoinKind::Left, left, .. } => left,
@@ -74,9 +102,11 @@ pub(super) fn take_guards(item: &FromItem, conditions: &mut Vec<Tree>, inlined: 
     };
     let (mut own, can_fail) = (FxHashSet::default(), has_fallible_join(item, inlined));
     defined(preserved, &mut own);
+    let is_join = matches!(**preserved, FromItem::Join { .. });
     let is_guard = |condition: &mut Tree| {
         let used = rels(condition);
-        can_fail && !used.is_empty() && used.is_subset(&own) && !is_volatile(condition)
+        let is_wanted = can_fail || is_join && null_tested_column(condition).is_some();
+        is_wanted && !used.is_empty() && used.is_subset(&own) && !is_volatile(condition)
     };
     conditions.extract_if(.., is_guard).collect()
 }

@@ -87,8 +87,11 @@ impl Builder<'_> {
                         StepKind::Left(filter) => {
                             (Some("Left"), LoopKind::Left(inner.registers[..].into()), Some(filter))
                         }
+                        StepKind::LeftAnti(filter) => {
+                            (Some("Anti"), LoopKind::Anti(inner.registers[..].into()), Some(filter))
+                        }
                         StepKind::Semi => (Some("Semi"), LoopKind::Semi, None),
-                        StepKind::Anti => (Some("Anti"), LoopKind::Anti, None),
+                        StepKind::Anti => (Some("Anti"), LoopKind::Anti(Box::default()), None),
                     };
                     let title = (at > 0).then_some(NodeKind::Join(method, name));
                     let stream = nested_loop(outer, inner, title, kind, options);
@@ -128,7 +131,7 @@ impl Builder<'_> {
 
     /// Builds the inner side of a join. If that is a hash table, also returns the key that runtime filters test.
     fn step(&mut self, from: &[FromItem], step: &Step, may_stop: bool) -> Planned<(Stream, Option<FilteredKey>)> {
-        let needs_one = matches!(step.kind, StepKind::Semi | StepKind::Anti);
+        let needs_one = matches!(step.kind, StepKind::Semi | StepKind::Anti | StepKind::LeftAnti(_));
         let Some((hashed, micros)) = &step.switch else {
             let StepRows { stream, key, .. } = self.rows_of_step(from, step, may_stop, needs_one)?;
             return Ok((stream, key));
@@ -363,7 +366,11 @@ pub(super) fn nested_loop(
         Some(title) => Explain::new(title).over(outer.explain),
         None => outer.explain,
     };
-    let returned = if matches!(kind, LoopKind::Semi | LoopKind::Anti) { &[][..] } else { &inner.registers };
+    let returned = match &kind {
+        LoopKind::Semi => &[][..],
+        LoopKind::Anti(nullable) => nullable,
+        LoopKind::Inner | LoopKind::Left(_) => &inner.registers,
+    };
     let registers = [&outer.registers, returned].concat();
     let outer_registers = outer.registers.into();
     let node =

@@ -64,8 +64,8 @@ pub(crate) enum LoopKind {
     Left(Box<[RegisterId]>),
     /// Each outer row that has a match.
     Semi,
-    /// Each outer row that has none.
-    Anti,
+    /// Each outer row that has none, for which these inner registers are cleared.
+    Anti(Box<[RegisterId]>),
 }
 
 /// Any join but a full one.
@@ -244,7 +244,7 @@ impl NestedLoop {
 
 impl Operator for NestedLoop {
     fn next(&mut self, cx: &mut Context<'_, '_>) -> Result<bool, Stop> {
-        let needs_one = matches!(self.plan.kind, LoopKind::Semi | LoopKind::Anti);
+        let needs_one = matches!(self.plan.kind, LoopKind::Semi | LoopKind::Anti(_));
         loop {
             if self.matched.is_none() {
                 if !self.next_outer(cx)? {
@@ -269,8 +269,8 @@ impl Operator for NestedLoop {
                 continue;
             }
             match (&self.plan.kind, found, self.matched.take()) {
-                (LoopKind::Semi, true, _) | (LoopKind::Anti, false, _) => return Ok(true),
-                (LoopKind::Left(nullable), _, Some(false)) => {
+                (LoopKind::Semi, true, _) => return Ok(true),
+                (LoopKind::Left(nullable), _, Some(false)) | (LoopKind::Anti(nullable), false, _) => {
                     clear_all(nullable, cx);
                     return Ok(true);
                 }

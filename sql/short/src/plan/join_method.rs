@@ -7,6 +7,7 @@
 use std::rc::Rc;
 
 use cairn_sql_binder::guards_of;
+use cairn_sql_binder::never_null::rejects_matches;
 use cairn_sql_binder::tree::{Expr, ExprSort, FromItem, RelId};
 use cairn_sql_types::TypeId;
 
@@ -77,6 +78,8 @@ pub(crate) enum StepKind {
     Inner,
     /// A left join, with the conjuncts that are tested after the null extension.
     Left(Conjuncts),
+    /// A left join whose conjuncts reject every match, so that it stops at the first one.
+    LeftAnti(Conjuncts),
     Semi,
     Anti,
     /// The subquery of a semi-join as the first input: one row for each value of these keys, in their order.
@@ -109,7 +112,7 @@ impl Step {
     /// Returns the conjuncts that it evaluates, apart from those within a subquery.
     pub(super) fn conjuncts(&self) -> impl Iterator<Item = &Rc<Conjunct>> {
         let used = if let Source::Table(.., used) = &self.input.source { &used[..] } else { &[] };
-        let after = if let StepKind::Left(after) = &self.kind { &after[..] } else { &[] };
+        let after = if let StepKind::Left(after) | StepKind::LeftAnti(after) = &self.kind { &after[..] } else { &[] };
         let links = self.semi_join.iter().flat_map(|join| &join.links);
         let probed = self.buffer.iter().flat_map(|(keys, rest)| keys.iter().map(|key| &key.conjunct).chain(rest));
         used.iter().chain(&self.input.filter).chain(after).chain(&self.gate).chain(links).chain(probed)
@@ -204,8 +207,12 @@ impl JoinSearch<'_, '_> {
             if !step.is_hashed() && self.items_of(&self.items[at].reads) == 0 {
                 step.gate.extend(self.planner.outer_equalities(on, &self.items[at].provides)?);
             }
-            step.cost = filtered(Cost { rows: step.cost.rows.max(1.0), ..step.cost }, &testable, 1.0);
-            step.kind = StepKind::Left(in_test_order(&testable));
+            let is_anti = testable
+                .iter()
+                .any(|own| rejects_matches(&own.expr, self.items[at].from, on.iter().map(|it| &it.expr)));
+            let cost = step.cost.limited(is_anti.then_some(1.0));
+            step.cost = filtered(Cost { rows: cost.rows.max(1.0), ..cost }, &testable, 1.0);
+            step.kind = if is_anti { StepKind::LeftAnti } else { StepKind::Left }(in_test_order(&testable));
         } else if step.cost.rows > 1.0 && self.needs_one_match(at, placed) {
             (step.kind, step.cost) = (StepKind::Semi, step.cost.limited(Some(1.0)));
         }

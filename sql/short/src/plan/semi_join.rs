@@ -10,11 +10,10 @@
 
 use std::rc::Rc;
 
+use cairn_sql_binder::never_null::{is_never_null, without_relabels};
 use cairn_sql_binder::quantified::QuantifiedTest;
 use cairn_sql_binder::rejects_null;
-use cairn_sql_binder::tree::{
-    Body, Distinct, Expr, FromItem, JoinKind, OutputColumn, Query, RelId, Select, Subquery, Target,
-};
+use cairn_sql_binder::tree::{Body, Distinct, Expr, FromItem, OutputColumn, Query, RelId, Select, Subquery, Target};
 use cairn_sql_catalog::hidden_rows::{BarrierReads, has_policies};
 use cairn_sql_types::Datum;
 use cairn_sql_types::members::Members;
@@ -316,25 +315,4 @@ fn column_name(column: &Expr, from: &[FromItem]) -> std::sync::Arc<str> {
         _ => None,
     };
     if let Expr::Column(rel, at, _) = column { name(*rel, *at) } else { None }.unwrap_or_else(|| "key".into())
-}
-
-fn without_relabels(expr: &Expr) -> &Expr {
-    if let Expr::Relabel(arg, _) = expr { without_relabels(arg) } else { expr }
-}
-
-/// Returns whether an expression is a NOT NULL column of a table that no outer join extends with NULLs.
-fn is_never_null(expr: &Expr, from: &[FromItem]) -> bool {
-    fn is_in(item: &FromItem, of: RelId, column: usize) -> bool {
-        match item {
-            FromItem::Table { rel, table, .. } => {
-                *rel == of && !table.is_append_relation() && table.columns.get(column).is_some_and(|own| own.not_null)
-            }
-            FromItem::Join { kind, left, right, .. } => {
-                !matches!(kind, JoinKind::Right | JoinKind::Full) && is_in(left, of, column)
-                    || !matches!(kind, JoinKind::Left | JoinKind::Full) && is_in(right, of, column)
-            }
-            _ => false,
-        }
-    }
-    matches!(without_relabels(expr), Expr::Column(rel, column, _) if from.iter().any(|item| is_in(item, *rel, *column)))
 }
