@@ -2,7 +2,7 @@
 //!
 //! | fence | treatment |
 //! |---|---|
-//! | `sh` | Each line is a command. `cairn ... &` starts a job, and `kill [-9] %N ...` ends jobs. |
+//! | `sh` | Each line is a command. `cairn ... &` starts a job, and `kill [-9] %N ...; wait [%N]` ends jobs. |
 //! | `sql` | Runs in psql. A page that has started no server gets a default one. |
 //! | `output` | The last lines that the preceding command or SQL line prints. |
 //! | `yaml`, `toml` | Must be a valid configuration, and is saved as `cairn.yaml` or `cairn.toml`. |
@@ -186,8 +186,11 @@ impl Terminal {
         });
     }
 
-    /// Signals jobs and waits until they have exited.
-    fn kill(&mut self, arguments: &[&str]) {
+    /// Signals jobs and waits until they have exited. The reader must wait too: until then, a job keeps its ports and
+    /// its number.
+    fn kill(&mut self, line: &str) {
+        let (kill, awaited) = line.split_once("; wait").unwrap_or_else(|| panic!("`wait` must follow: {line}"));
+        let arguments: Vec<&str> = kill.split(' ').collect();
         let signal = if arguments.contains(&"-9") { libc::SIGKILL } else { libc::SIGTERM };
         for number in arguments.iter().filter_map(|argument| argument.strip_prefix('%')) {
             let number: usize = number.parse().expect("a job number");
@@ -197,6 +200,8 @@ impl Terminal {
             eventually(TIMEOUT_SECONDS, "the job exits", || child.try_wait().expect("it is our child").is_some());
             self.jobs.remove(&number);
         }
+        let waits_for_them = if awaited.is_empty() { self.jobs.is_empty() } else { kill.ends_with(awaited) };
+        assert!(waits_for_them, "`wait` would wait for other jobs: {line}");
     }
 
     /// Repeats a command until it succeeds and its output, without psql's row count, ends with `expected`.
@@ -223,7 +228,7 @@ impl Terminal {
             match line.split(' ').collect::<Vec<_>>()[..] {
                 ["make", "run"] => self.start("cairn run"),
                 ["make", _] => {}
-                ["kill", ref arguments @ ..] => self.kill(arguments),
+                ["kill", ..] => self.kill(line),
                 ["cairn", .., "&"] => self.start(line.trim_end_matches('&')),
                 _ => self.expect(line, if index + 1 == commands.len() { expected } else { "" }),
             }
