@@ -2,7 +2,7 @@
 
 help::
 	@echo
-	@echo "Long tests (docs/testing.md); the end-to-end ones use the release server, or that of BUILD=quick"
+	@echo "Long tests (docs/testing.md); they use the release build, or with BUILD=quick that of make test"
 	@echo "  crash [CAIRN_CRASHES=1000]    kill the server and truncate its WAL under load"
 	@echo "  engine-examples               create, lint, verify and measure the template engine and the fjall engine"
 	@echo "  kafka-crash                   kill the server 200 times while it reads and writes Kafka topics"
@@ -53,11 +53,21 @@ help::
 # Long runs draw new inputs each time, unless CAIRN_SEED is set.
 NEW_SEED := CAIRN_SEED=$(or $(CAIRN_SEED),$(shell date +%s))
 
-# Long runs test the release server, or with BUILD=quick the unoptimized one. The tests come from the quick build.
+# Long runs test the release build, or with BUILD=quick the unoptimized one. End-to-end tests are always quick builds.
 ifneq ($(filter-out quick release,$(BUILD)),)
 $(error BUILD must be quick or release)
 endif
-LONG_CAIRN := $(if $(filter quick,$(BUILD)),$(QUICK_CAIRN),$(CAIRN))
+# $(call LONG_CARGO,test) runs a Cargo command. `--workspace` selects the same features as `make build`, so no dependency
+# is compiled again. `cargo run` has no such option.
+ifeq ($(BUILD),quick)
+LONG_CAIRN := $(QUICK_CAIRN)
+LONG_CARGO = $(QUICK) cargo $(1) $(WORKSPACE)
+LONG_PROGRAMS := $(CARGO_TARGET_DIR)/debug
+else
+LONG_CAIRN := $(CAIRN)
+LONG_CARGO = cargo $(1) --release --workspace
+LONG_PROGRAMS := $(CARGO_TARGET_DIR)/release
+endif
 
 .PHONY: server
 server: test-tools $(if $(filter quick,$(BUILD)),quick,build)
@@ -100,7 +110,7 @@ replicated-shards: server
 .PHONY: cluster-size
 cluster-size: server
 	$(E2E) --ignored default_shards::transfers_balance
-	cargo test --release --workspace --test it -- --ignored --nocapture size::hundreds
+	$(call LONG_CARGO,test) --test it -- --ignored --nocapture size::hundreds
 
 .PHONY: data-centres
 data-centres: server
@@ -188,10 +198,8 @@ expressions: quick-tools
 
 SEED ?= 1
 SEEDS ?= 100000
-# `--workspace` selects the same features as `make build`, so no dependency is compiled again. `cargo run` has no such
-# option.
-SIM := cargo build --release -q --workspace --bin sim $(if $(findstring policy=,$(TRIM)),--features cairn-sim/policies) && \
-	$(CARGO_TARGET_DIR)/release/sim
+SIM := $(call LONG_CARGO,build) -q --bin sim $(if $(findstring policy=,$(TRIM)),--features cairn-sim/policies) && \
+	$(LONG_PROGRAMS)/sim
 
 sim:
 	@$(SIM) run $(SEED) $(STEPS) $(PRINT) $(TRIM)
@@ -204,8 +212,8 @@ sim-cluster-campaign:
 	@$(SIM) campaign $(SEEDS) $(FIRST) $(TRIM) cluster
 
 # Simulates a database sharded over several replica sets.
-BUILD_SIM_TIERS := cargo build --release -q --workspace --bin sim-tiers
-SIM_TIERS := $(CARGO_TARGET_DIR)/release/sim-tiers
+BUILD_SIM_TIERS := $(call LONG_CARGO,build) -q --bin sim-tiers
+SIM_TIERS := $(LONG_PROGRAMS)/sim-tiers
 
 sim-tiers:
 	@$(BUILD_SIM_TIERS)
@@ -230,7 +238,8 @@ torture: server
 	CAIRN_CORPUS_PARTS=1 CAIRN_MUTATIONS=1000000 CAIRN_TEXTS=100000 $(E2E) mutated_messages:: mutated_sql:: --nocapture --test-threads 1
 
 negative:
-	cargo test --release -p cairn-negative --features deliberate-bugs -- --include-ignored --nocapture bugs_are_detected without_a_bug
+	$(call LONG_CARGO,test) --features cairn-negative/deliberate-bugs --test bugs -- \
+		--include-ignored --nocapture bugs_are_detected without_a_bug
 
 # Memory safety and data race checkers; see docs/testing.md.
 model tsan asan miri:
@@ -266,13 +275,10 @@ rebalancing: server
 	$(E2E) default_shards:: --skip transfers_balance --ignored --nocapture
 
 races:
-	CAIRN_ROUNDS=$(ROUNDS) cargo test --release --workspace --test torture -- --nocapture
+	CAIRN_ROUNDS=$(ROUNDS) $(call LONG_CARGO,test) --test torture -- --nocapture
 
 churn:
-	CAIRN_CHURN_MINUTES=$(MINUTES) cargo test --release --workspace --test churn -- --nocapture
-
-# Fuzzers need a nightly toolchain; cargo-fuzz is installed when it is missing.
-TARGET ?= sql
+	CAIRN_CHURN_MINUTES=$(MINUTES) $(call LONG_CARGO,test) --test churn -- --nocapture
 
 .PHONY: engine-examples
 engine-examples: tools
@@ -282,6 +288,8 @@ engine-examples: tools
 		$(NEW_SEED) cargo run --release -- verify && cargo run --release -- workbench run workload.toml || exit; \
 	done
 
+# cargo-fuzz is installed when it is missing.
+fuzz: TARGET ?= sql
 fuzz: SECONDS ?= 60
 fuzz:
 	@scripts/fuzz $(TARGET) $(SECONDS) $(FILE)

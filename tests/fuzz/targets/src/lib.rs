@@ -4,9 +4,9 @@
 //! result is wrong. The same function serves the fuzzer and the regression tests:
 //!
 //! ```text
-//!   libFuzzer (fuzz/fuzz_targets, nightly)  ----+
+//!   libFuzzer (fuzz/fuzz_targets)  -------------+
 //!                                               +--> run(bytes) --> production code, unchanged --> checks
-//!   fuzz/corpus, fuzz/regressions (stable)  ----+
+//!   fuzz/corpus, fuzz/regressions (tests)  -----+
 //! ```
 //! **Invariant.** A target is deterministic. It depends on no clock, thread timing, real file or randomness other than
 //! its input. A failing input therefore fails on every machine under `cargo test` until the bug is fixed.
