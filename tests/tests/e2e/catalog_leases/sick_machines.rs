@@ -187,12 +187,11 @@ fn commit_time(client: &mut Client) -> Duration {
 #[test]
 fn timestamps_in_the_future_do_not_delay_commits() {
     let (mut cluster, faults) = start_locally();
-    let now =
-        |cluster: &Cluster| cluster.connect(0).ok("select extract(epoch from now())::bigint").value().parse::<i64>();
-    let before = now(&cluster).expect("a number");
     // A step on which all machines agree is followed.
     faults.iter().for_each(|faults| faults.set_clock_ahead(600));
-    eventually(60, "the catalog leader follows the step", || now(&cluster).is_ok_and(|now| now >= before + 600));
+    // The leaders of the shards assign the timestamps, and each instance follows independently.
+    let has_followed = || cluster.instances.iter().all(|it| it.stderr().contains("moved this instance's time"));
+    eventually(60, "all instances follow the step", has_followed);
     eventually(60, "a commit has the new time", || cluster.connect(0).query("update account set balance = 0").is_ok());
     cluster.instances.iter_mut().for_each(|instance| instance.kill());
     faults.iter().for_each(|faults| faults.set_clock_ahead(0));
