@@ -76,6 +76,19 @@ impl Cluster {
         cluster
     }
 
+    /// Starts a catalog instance and two shards of the tier `hot` with the server of an earlier release.
+    pub fn of_release(program: &Path) -> Self {
+        let (mut cluster, hot) = (Self::default(), ("instance.tier", "hot"));
+        for (key, value) in [("cluster.tier.hot.replication_factor", "1"), hot, hot] {
+            let mut instance = cluster.another(1);
+            instance.set_program(program.to_owned());
+            instance.set_parameter(key, value);
+            cluster.admit(instance);
+        }
+        cluster.until("hot/2: 1 copy");
+        cluster
+    }
+
     /// Connects to an instance until it serves the client itself instead of relaying it to the catalog leader.
     pub fn connect_accepted(&self, instance: usize) -> Client {
         let mut client = None;

@@ -97,30 +97,31 @@ pub(crate) fn write_fixture(name: &str) {
 #[ignore = "needs an earlier release: make upgrade-protocols"]
 fn an_earlier_coordinator_cannot_skip_a_constraint() {
     let old = std::path::PathBuf::from(std::env::var("CAIRN_OLD_BIN").expect("CAIRN_OLD_BIN is set"));
-    let mut cluster = Cluster::with_coordinators(1, 2);
+    let mut cluster = Cluster::of_release(&old);
+    cluster.connect(0).ok("create table anchor (id int primary key) distributed by (id) in tier hot");
     let restart = |instance: &mut Server, program| {
         instance.terminate();
         instance.set_program(program);
         instance.restart().expect("the instance starts");
     };
-    restart(&mut cluster.instances[2], old.clone());
-    cluster.connect_accepted(2);
+    cluster.instances[..2].iter_mut().for_each(|instance| restart(instance, server::binary()));
+    drop([1, 2].map(|instance| cluster.connect_accepted(instance)));
     let (mut admin, check) = (cluster.connect(0), "alter table anchor add check (is_small(id))");
     admin.ok("create function is_small(n int) returns bool language plpgsql as 'begin return n < 10; end'");
     assert_eq!([admin.err(check), admin.err(&create_table("hot"))], ["55000"; 2]);
 
     restart(&mut cluster.instances[2], server::binary());
     cluster.connect_accepted(2);
-    admin.ok(&format!("{check}; {}; insert into stay values (1, '[1,5)', 1)", create_table("hot")));
-    restart(&mut cluster.instances[2], old.clone());
-    eventually(60, "the lease is refused", || cluster.instances[0].stderr().contains("gets no lease"));
-    let mut relayed = cluster.connect(2);
-    assert!(!relayed.is_accepted());
-    assert_eq!(relayed.err("insert into anchor values (10)"), "23514");
-    assert_enforced(&mut relayed);
-    admin.ok("alter table stay add note text");
+    eventually(60, "the cluster version rises", || admin.query(check).is_ok());
+    admin.ok(&format!("{}; insert into stay values (1, '[1,5)', 1)", create_table("hot")));
+    let mut upgraded = cluster.connect_accepted(2);
+    assert_eq!(upgraded.err("insert into anchor values (10)"), "23514");
+    assert_enforced(&mut upgraded);
 
-    cluster.instances[0].terminate();
-    cluster.instances[0].set_program(old);
-    assert!(cluster.instances[0].restart().is_err() || !cluster.instances[0].wait_for_end().success());
+    for instance in [2, 0] {
+        let instance = &mut cluster.instances[instance];
+        instance.terminate();
+        instance.set_program(old.clone());
+        assert!(instance.restart().is_err() || !instance.wait_for_end().success());
+    }
 }

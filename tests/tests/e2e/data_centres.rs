@@ -234,7 +234,7 @@ fn an_arbiter_catches_up_by_snapshot() {
     own.kill(&[3, 4]);
     own.restart(&[2, 3, 4]);
     eventually(60, "the arbiter catches up", || {
-        own.cluster.instances[2].stderr().contains("continues from a snapshot")
+        own.cluster.instances[2].stderr().contains("restarting to install a snapshot")
     });
     own.until_redundant();
     own.survive(&[3], 4);

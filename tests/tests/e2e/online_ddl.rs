@@ -264,16 +264,7 @@ fn an_event_trigger_leaves_a_build_concurrent() {
 #[ignore = "needs b8eb0740: make upgrade-protocols"]
 fn ddl_becomes_concurrent_at_the_end_of_an_upgrade() {
     let old = std::path::PathBuf::from(std::env::var_os("CAIRN_OLD_BIN").expect("CAIRN_OLD_BIN is set"));
-    let mut cluster = Cluster::default();
-    for (key, value) in
-        [("cluster.tier.hot.replication_factor", "1"), ("instance.tier", "hot"), ("instance.tier", "hot")]
-    {
-        let mut instance = cluster.another(1);
-        instance.set_parameter(key, value);
-        instance.set_program(old.clone());
-        cluster.admit(instance);
-    }
-    cluster.until("hot/2: 1 copy");
+    let mut cluster = Cluster::of_release(&old);
     create_table(&mut cluster.connect(0), "memtx distributed by (id) in tier hot");
     for upgraded in [1, 0, 2] {
         cluster.instances[upgraded].terminate();

@@ -117,7 +117,7 @@ fn one_shard_installs_a_snapshot_while_the_instance_runs() {
     });
     cluster.wait_until_healthy(3);
     assert!(log().lines().filter(|line| line.contains("restarting to")).all(|line| line.contains("shard")));
-    assert_eq!(client.ok("select left(note, 1) from account where id = 1").value(), "7");
+    assert_eq!(client.ok("select left(note, 32) = md5('7' || 1) from account where id = 1").value(), "t");
 }
 
 #[test]

@@ -21,7 +21,7 @@ pub(crate) fn files(extension: &str) -> Vec<PathBuf> {
             let path = entry.expect("an entry").path();
             let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
             if path.is_dir()
-                && !["target", "cairn-data", "node_modules"].contains(&name.as_str())
+                && !["target", "dist", "cairn-data", "node_modules"].contains(&name.as_str())
                 && !name.starts_with('.')
             {
                 directories.push(path);

@@ -191,16 +191,7 @@ fn stored_moves_continue() {
 #[ignore = "needs b8eb0740: make upgrade-protocols"]
 fn moves_continue_through_a_rolling_upgrade() {
     let old = PathBuf::from(std::env::var_os("CAIRN_OLD_BIN").expect("CAIRN_OLD_BIN names the earlier release"));
-    let mut cluster = Cluster::default();
-    for (key, value) in
-        [("cluster.tier.hot.replication_factor", "1"), ("instance.tier", "hot"), ("instance.tier", "hot")]
-    {
-        let mut instance = cluster.another(1);
-        instance.set_program(old.clone());
-        instance.set_parameter(key, value);
-        cluster.admit(instance);
-    }
-    cluster.until("hot/2: 1 copy");
+    let mut cluster = Cluster::of_release(&old);
     cluster.connect(0).ok(&format!("{SCHEMA}; {FILL}"));
     let transfers = Transfers::start(&cluster);
     // The old leader begins two moves, the new one a third beside an old instance, and the fourth has cursors.

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use cairn_tests::{Client, Cluster, Server, eventually, seed};
+use cairn_tests::{Answer, Client, Cluster, Server, eventually, seed};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -76,17 +76,27 @@ impl Transfers {
     pub(super) fn check(mut self, client: &mut Client, allowed: &[&str]) {
         self.shared.is_done.store(true, SeqCst);
         self.clients.drain(..).for_each(|client| client.join().expect("the client does not panic"));
-        let rows = client.ok("select id from transfer").rows.concat();
+        let rows = read(client, "select id from transfer").rows.concat();
         let stored: BTreeSet<u64> = rows.iter().flatten().map(|id| id.parse().expect("a number")).collect();
         assert_eq!(stored.len(), rows.len());
         assert_eq!(self.shared.committed.lock().unwrap().difference(&stored).next(), None, "a transfer was lost");
         assert_eq!(self.shared.aborted.lock().unwrap().intersection(&stored).next(), None, "a failure was wrong");
         let wrong = "select id from account a where id <= 100 and balance <>
             (select count(*) from transfer where payee = a.id) - (select count(*) from transfer where payer = a.id)";
-        assert_eq!(client.ok(wrong).text(), "");
+        assert_eq!(read(client, wrong).text(), "");
         let errors = self.shared.errors.lock().unwrap();
         assert!(errors.iter().all(|(code, _)| allowed.contains(&code.as_str())), "{errors:#?}");
     }
+}
+
+/// Repeats a query that fails with 40001, because the cluster may still be spreading its leaders.
+fn read(client: &mut Client, text: &str) -> Answer {
+    let mut answer = Ok(Answer::default());
+    eventually(60, text, || {
+        answer = client.query(text);
+        !answer.as_ref().is_err_and(|failure| failure.is_retryable())
+    });
+    answer.unwrap_or_else(|failure| panic!("{text}\n  failed with {failure}"))
 }
 
 impl Drop for Transfers {
