@@ -151,6 +151,11 @@ pub(super) async fn prepare(mut txn: TxnContext<'_>) -> Option<()> {
 pub(super) async fn step(mut txn: TxnContext<'_>, rng: &mut SimRng) -> Option<()> {
     let tables = Vec::from_iter((0..rng.choose(&[1, 1, 2, 3])).map(|_| rng.place(GLOBAL)));
     let mut steps = Vec::from_iter((0..rng.between(1, 4)).map(|_| Step::random(&tables, rng)));
+    // Only a conflict before the commit begins a replay while a later setting is in force.
+    if rng.percent(30) {
+        let [before, after] = [(); 2].map(|()| Step::Add(rng.choose(&tables), rng.place(COUNTERS)));
+        steps.extend([before, Step::Set(5), after]);
+    }
     if rng.percent(15) {
         let at = rng.place(steps.len());
         steps.insert(at + 1, Step::RollbackTo);
