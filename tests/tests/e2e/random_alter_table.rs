@@ -105,6 +105,11 @@ impl Comparison<'_> {
                 let drawn = self.grammar.expand("$subcommands", rng);
                 subcommands.extend(drawn.split("; ").map(str::to_owned));
             }
+            // PostgreSQL ignores the sequence options for a column that the same statement adds. Cairn applies them.
+            let has = |start: &str| subcommands.iter().any(|own| own.starts_with(start));
+            if has("add sq ") && (has("alter sq set increment") || has("alter sq restart")) {
+                continue;
+            }
             if !self.alter(&target, &subcommands)? {
                 break;
             }
