@@ -13,7 +13,7 @@ use cairn_tests::tools::tool;
 use crate::dumps::proxy::DumpingProxy;
 
 /// Scripts for Node.js, and for Python.
-const NODE: [&str; 5] = ["knex", "typeorm", "sequelize", "drizzle", "node_pg_migrate"];
+const NODE: [&str; 6] = ["knex", "typeorm", "sequelize", "drizzle", "node_pg_migrate", "prisma"];
 const PYTHON: [&str; 6] = ["alembic", "pandas", "peewee", "tortoise", "dbt", "pgbouncer"];
 
 #[test]
