@@ -6,7 +6,7 @@ mod routing;
 mod sole_participant;
 mod visibility;
 
-use cairn_tests::{Client, Cluster};
+use cairn_tests::{Client, Cluster, eventually};
 
 /// A cluster with two shards, sharded accounts and an undistributed table `note`.
 struct Bank {
@@ -37,6 +37,16 @@ impl Bank {
 
     fn handovers(&mut self) -> u64 {
         self.admin.ok("select sum(handovers) from cairn_stat_shards").value().parse().expect("a number")
+    }
+
+    /// Waits until each shard can join its account with a global table. The creation of a replica can fail a transaction.
+    fn wait_for_replicas(&mut self, table: &str) {
+        for id in self.accounts.clone() {
+            let join = format!("explain select from account, {table} where account.id = {id}");
+            eventually(60, "the shard has the global table", || {
+                self.cluster.connect_accepted(1).query(&join).is_ok_and(|plan| plan.text().starts_with("On hot/"))
+            });
+        }
     }
 
     fn balances(&mut self) -> [String; 2] {

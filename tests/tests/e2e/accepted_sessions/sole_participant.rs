@@ -101,6 +101,7 @@ fn triggers_and_routines_keep_their_savepoints_settings_and_views() {
              return (select n from account where id = a);
          end $$",
     );
+    bank.wait_for_replicas("rate");
     on_each_shard(&mut bank, |bank, client, [first, _]| {
         let id: String = bank.accounts[first].clone();
         client.ok(&format!("begin; set local timezone = 'UTC'; {}", balance(bank, first)));
