@@ -328,3 +328,23 @@ fn a_distribution_key_needs_types_with_a_key_encoding() {
     }
     client.ok(&format!("create table t (id int[], p point) {SHARDED}; insert into t values ('{{1}}', '(1,1)')"));
 }
+
+#[test]
+fn a_new_column_is_filled_while_the_distribution_key_changes() {
+    let server = start();
+    let mut client = server.connect();
+    client.ok("create function seven() returns int language plpgsql as 'begin return 7; end'");
+    for key in ["primary key", ""] {
+        for change in ["int using id + 1", "text"] {
+            for (column, sum) in [("serial", "20100"), ("int default seven()", "1400")] {
+                client.ok(&format!(
+                    "create table t (id int {key}) {SHARDED}; insert into t select generate_series(1, 200)"
+                ));
+                client.ok(&format!("alter table t alter id type {change}, add n {column}"));
+                assert_eq!(client.ok("select sum(n) from t").value(), sum, "{key}, {change}, {column}");
+                assert_eq!(client.ok("select count(n) from t where id = '50'").value(), "1");
+                client.ok("drop table t");
+            }
+        }
+    }
+}

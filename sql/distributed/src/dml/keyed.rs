@@ -265,11 +265,11 @@ pub(crate) async fn fill_remote_column(
         let value = |context: &EvalContext<'_>| eval_constant(&default, table.columns[column].ty, &[], context);
         let fill = async |backend: &mut Backend, mut rows: Vec<Vec<Datum>>| {
             for row in &mut rows {
-                key.globalize(set, row)?;
                 row.push(evaluate::evaluate_row(backend, &[], deadline, value).await?);
             }
             let _moving = MovingRows::begin(&backend.activity);
-            change_by_key(backend, table, RowOperation::Update(&[column]), rows, deadline).await
+            // If the statement has changed the distribution key, the rows are not yet where their keys belong.
+            change_on_set(backend, (table, set), RowOperation::Update(&[column]), &rows, deadline).await
         };
         batches::scan_remote_in_batches(backend, replica_set, &query, &key.types(), deadline, fill).await?;
     }
@@ -286,14 +286,26 @@ pub(crate) async fn change_by_key(
     rows: Vec<Vec<Datum>>,
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
+    for (set, rows) in RowKey(table).group_by_set(&backend.remote_state.get().cursors, rows.into_iter()) {
+        change_on_set(backend, (table, set), change, &rows, deadline).await?;
+    }
+    Ok(())
+}
+
+/// Updates or deletes rows on one replica set. Their keys have the remote form.
+async fn change_on_set(
+    backend: &mut Backend,
+    (table, set): (&Table, usize),
+    change: RowOperation<'_>,
+    rows: &[Vec<Datum>],
+    deadline: Option<Instant>,
+) -> Result<(), Failure> {
     let key = RowKey(table);
     let assigned = if let RowOperation::Update(assigned) = change { assigned } else { &[] };
     let types = [key.types(), types_of(table, assigned)].concat();
-    for (set, rows) in key.group_by_set(&backend.remote_state.get().cursors, rows.into_iter()) {
-        for rows in rows.chunks(rows_per_statement(types.len())) {
-            let text = change.to_sql(&key, &backend.qualified_table_name(table), rows.len());
-            query_table_on_set(backend, (table, set), &text, (&types, &rows.concat()), &[], deadline).await?;
-        }
+    for rows in rows.chunks(rows_per_statement(types.len())) {
+        let text = change.to_sql(&key, &backend.qualified_table_name(table), rows.len());
+        query_table_on_set(backend, (table, set), &text, (&types, &rows.concat()), &[], deadline).await?;
     }
     Ok(())
 }
