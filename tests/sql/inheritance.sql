@@ -75,6 +75,8 @@ drop table visit;
 alter table city add column depth int default 4, add column rank serial;
 select name, depth, rank > 0 from city order by name;
 alter table only city add column extra int;
+alter table only city alter column depth drop expression;
+alter table port alter column depth drop expression if exists;
 alter table hub drop column name;
 alter table city rename column size to population;
 alter table city rename column name to title;

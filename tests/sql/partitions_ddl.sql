@@ -116,6 +116,8 @@ create table p3 partition of p for values from (20) to (30);
 insert into p (id, k) values (1, 25) returning w, z;
 alter table p1 add column x int;
 alter table only p add column x int;
+alter table only p alter column w drop expression if exists;
+alter table p1 alter column w drop expression if exists;
 alter table p1 drop column w;
 alter table p drop column k;
 alter table p drop column id;

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::column_properties::VIRTUAL_STORAGE;
-use cairn_sql_catalog::inheritance::parents;
+use cairn_sql_catalog::inheritance::{is_parent, parents};
 use cairn_sql_catalog::notes::ColumnNotes;
 use cairn_sql_catalog::routine::called_routines;
 use cairn_sql_catalog::schema::{Column, Table};
@@ -179,6 +180,26 @@ impl Binder<'_> {
             .map_err(cairn_sql_parser::position::strip)?;
         Ok((rel, value))
     }
+}
+
+/// Rejects a `DROP EXPRESSION` that would make a parent and its children differ. As in PostgreSQL, this precedes all
+/// passes, and applies even if the column has no expression.
+pub(super) fn check_drop_expression(
+    catalog: &Catalog,
+    table: &Table,
+    column: &Name,
+    only: bool,
+) -> Result<(), SqlError> {
+    if only && (is_parent(catalog, table.oid) || !catalog.partitions(table).is_empty()) {
+        let message = "ALTER TABLE / DROP EXPRESSION must be applied to child tables too";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
+    let mut parents = parents(catalog, table).into_iter().chain(catalog.ancestors(table));
+    if parents.any(|parent| parent.column(&column.text).is_some()) {
+        let message = "cannot drop generation expression from inherited column";
+        return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+    }
+    Ok(())
 }
 
 /// Binds `ALTER COLUMN c DROP EXPRESSION [IF EXISTS]`.
