@@ -28,7 +28,9 @@ LIBRARY := libcairn_c.so
 
 # The quick build: Cargo's dev profile. The compiler's allocator is faster with huge pages.
 QUICK_CAIRN := $(CARGO_TARGET_DIR)/debug/cairn
-QUICK := env $(QUICK_ROCKSDB) RUSTC_WORKSPACE_WRAPPER="$(CURDIR)/scripts/workspace-rustc" MALLOC_CONF=thp:always
+# A caller's own wrapper, such as sccache, replaces the first one, which only makes the programs faster.
+QUICK := env $(QUICK_ROCKSDB) RUSTC_WRAPPER="$(or $(RUSTC_WRAPPER),$(CURDIR)/scripts/inlining-rustc)" \
+	RUSTC_WORKSPACE_WRAPPER="$(CURDIR)/scripts/workspace-rustc" MALLOC_CONF=thp:always
 # Every command must select the same features, or Cargo compiles a crate twice. The deliberate bugs are compiled in
 # but disabled, so that their tests need no second build.
 WORKSPACE := --workspace --features cairn-negative/deliberate-bugs,cairn-sim-tiers/deliberate-bugs
@@ -156,13 +158,19 @@ ifneq ($(T)$(P),)
 	@$(COMPILE) $(SELECTED) $(if $(P),,--bin cairn)
 	@$(NEXTEST) $(SELECTED) -- $(T)
 else
-	@$(TIMED) build $(COMPILE) $(SELECTED) --lib --bins --timings
+	@$(MAKE) --no-print-directory --jobs=2 test-build test-later-tools
 	@scripts/slowest crates
 	@$(TIMED) tests $(NEXTEST) $(SELECTED) --final-status-level skip
 	@scripts/slowest tests
-	@for part in api bindings drivers console; do scripts/install-tools $$part || exit; done
 	@$(MAKE) --no-print-directory --jobs=2 --output-sync=line test-steps-cargo test-steps-other
 endif
+
+test-build:
+	@$(TIMED) build MAKEFLAGS= MFLAGS= $(COMPILE) $(SELECTED) --lib --bins --timings
+
+# Installing mostly waits for the network and the disk, so it runs beside the build.
+test-later-tools:
+	@for part in api bindings drivers console; do MAKEFLAGS= MFLAGS= scripts/install-tools $$part || exit; done
 
 # The last steps of `make test` mostly use one processor each, so they run in two groups. Cargo ignores Make's job limit.
 test-steps-cargo:
@@ -273,4 +281,4 @@ bindings: tools wasm
 
 .PHONY: help tools test-tools build run cluster demo test test-bindings test-console plugin-examples check smoke record
 .PHONY: fixture api fmt ruff clippy doc dist console bindings drivers test-drivers wasm playground test-wasm
-.PHONY: reference quick-tools quick old-release async-copies audit test-steps-cargo test-steps-other
+.PHONY: reference quick-tools quick old-release async-copies audit test-build test-later-tools test-steps-cargo test-steps-other
