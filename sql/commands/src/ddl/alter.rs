@@ -168,6 +168,7 @@ impl DdlContext<'_> {
                 self.set_identity(table, *column, *identity, sequence, *restart)
             }
             AlterTable::DropIdentity { column } => self.drop_identity(table, *column),
+            AlterTable::DropExpression { column } if !table.columns[*column].generated => Ok(()),
             AlterTable::DropExpression { column } => {
                 let mut changed = (**table).clone();
                 changed.columns[*column].generated = false;

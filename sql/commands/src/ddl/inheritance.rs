@@ -226,6 +226,9 @@ fn check_not_inherited(table: &Table, action: &AlterTable, parents: &[&Arc<Table
         {
             format!("cannot alter inherited column \"{name}\"")
         }
+        AlterTable::DropExpression { column } if inherited(column).is_some() => {
+            "cannot drop generation expression from inherited column".to_owned()
+        }
         AlterTable::DropConstraint { name, .. } if is_inherited(name) => {
             format!("cannot drop inherited constraint \"{name}\" of relation \"{}\"", table.name)
         }
@@ -253,6 +256,12 @@ fn check_only(table: &Table, action: &AlterTable) -> Result<(), Stop> {
         }
         AlterTable::ValidateConstraint { name } if inheritable_check(table, name).is_some_and(|own| own.not_valid) => {
             "constraint must be validated on".to_owned()
+        }
+        AlterTable::DropExpression { .. } => {
+            return refuse(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "ALTER TABLE / DROP EXPRESSION must be applied to child tables too",
+            );
         }
         _ => return Ok(()),
     };

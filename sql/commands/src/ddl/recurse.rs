@@ -57,6 +57,10 @@ impl DdlContext<'_> {
             }
             AlterTable::RenameColumn { .. } => Some("inherited column must be renamed in child tables too"),
             AlterTable::SetTypes { .. } => Some("type of inherited column must be changed in child tables too"),
+            AlterTable::DropExpression { .. } => {
+                let message = "ALTER TABLE / DROP EXPRESSION must be applied to child tables too";
+                return Err(SqlError::unsupported_message(message).into());
+            }
             AlterTable::AddCheck(_) => Some("constraint must be added to child tables too"),
             AlterTable::SetNotNull { column, not_null: true } if is_nullable(column) => {
                 Some("constraint must be added to child tables too")
@@ -136,6 +140,7 @@ fn check_alterable(ddl: &DdlContext<'_>, table: &Table, action: &AlterTable) -> 
         AlterTable::SetTypes { columns, .. } if let Some(new) = columns.first() => {
             format!("cannot alter inherited column \"{}\"", name_of(&new.column))
         }
+        AlterTable::DropExpression { .. } => "cannot drop generation expression from inherited column".to_owned(),
         AlterTable::SetNotNull { column, not_null: false }
             if parent.column(name_of(column)).is_some_and(|(_, own)| own.not_null) =>
         {

@@ -58,7 +58,7 @@ impl AlterTableState {
                 table.columns[*column].identity = None;
                 self.free_sequences(catalog, *column);
             }
-            AlterTable::DropExpression { column } => {
+            AlterTable::DropExpression { column } if table.columns[*column].generated => {
                 (table.columns[*column].generated, table.columns[*column].default) = (false, None);
             }
             AlterTable::SetTypes { columns, sequences, .. } => {

@@ -14,9 +14,7 @@ use super::constraints::{KeyColumn, Keys, ReferencingTable, bind_check_constrain
 use super::create_table::{bind_storage_parameters, check_column_count, resolve_engine};
 use super::drop::{alter_tag, check_kind};
 use super::exclusion::bind_exclusion_constraint;
-use super::generated::{
-    bind_generation_expression, check_drop_expression, drop_expression, is_virtual_storage, make_virtual,
-};
+use super::generated::{bind_generation_expression, drop_expression, is_virtual_storage, make_virtual};
 use super::grant::resolve_role;
 use super::identity::{add_identity, drop_identity, set_identity};
 use super::keys::{NewKey, bind_key, bind_key_using_index};
@@ -90,9 +88,6 @@ pub(super) fn alter_table(
     let mut passes: Vec<Vec<AlterAction>> = vec![Vec::new(); PASSES];
     for action in actions {
         super::typed_table::check_action(&table, action)?;
-        if let AlterAction::DropExpression { column, .. } = action {
-            check_drop_expression(binder.catalog, &table, column, name.only)?;
-        }
         match action {
             // As in PostgreSQL, a conversion is bound before all passes, so it can read a column that they drop.
             AlterAction::SetType { column, ty, collation, using } => {
@@ -279,7 +274,7 @@ fn bind_alter_action(
             bound.push(super::generated::set_expression(binder, altered, column, expression)?);
         }
         AlterAction::DropExpression { column, if_exists } => {
-            bound.extend(drop_expression(binder, altered, column, *if_exists)?);
+            bound.push(drop_expression(binder, altered, column, *if_exists)?);
         }
         AlterAction::Owner(name) => bound.push(AlterTable::Owner(resolve_role(binder, name)?)),
         AlterAction::Partition(name, action) => {

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use cairn_sql_catalog::Catalog;
 use cairn_sql_catalog::column_properties::VIRTUAL_STORAGE;
-use cairn_sql_catalog::inheritance::{is_parent, parents};
+use cairn_sql_catalog::inheritance::parents;
 use cairn_sql_catalog::notes::ColumnNotes;
 use cairn_sql_catalog::routine::called_routines;
 use cairn_sql_catalog::schema::{Column, Table};
@@ -182,44 +181,26 @@ impl Binder<'_> {
     }
 }
 
-/// Rejects a `DROP EXPRESSION` that would make a parent and its children differ. As in PostgreSQL, this precedes all
-/// passes, and applies even if the column has no expression.
-pub(super) fn check_drop_expression(
-    catalog: &Catalog,
-    table: &Table,
-    column: &Name,
-    only: bool,
-) -> Result<(), SqlError> {
-    if only && (is_parent(catalog, table.oid) || !catalog.partitions(table).is_empty()) {
-        let message = "ALTER TABLE / DROP EXPRESSION must be applied to child tables too";
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
-    }
-    let mut parents = parents(catalog, table).into_iter().chain(catalog.ancestors(table));
-    if parents.any(|parent| parent.column(&column.text).is_some()) {
-        let message = "cannot drop generation expression from inherited column";
-        return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
-    }
-    Ok(())
-}
-
 /// Binds `ALTER COLUMN c DROP EXPRESSION [IF EXISTS]`.
 pub(super) fn drop_expression(
     binder: &mut Binder<'_>,
     altered: &AlterTableState,
     column: &Name,
     if_exists: bool,
-) -> Result<Option<AlterTable>, SqlError> {
+) -> Result<AlterTable, SqlError> {
     let index = existing_column(altered, column)?;
-    if altered.table.columns[index].generated {
-        return Ok(Some(AlterTable::DropExpression { column: index }));
+    if !altered.table.columns[index].generated {
+        let message = format!(
+            "column \"{}\" of relation \"{}\" is not a stored generated column",
+            column.text, altered.table.name
+        );
+        if !if_exists {
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
+        binder.notice(format!("{message}, skipping"));
     }
-    let message =
-        format!("column \"{}\" of relation \"{}\" is not a stored generated column", column.text, altered.table.name);
-    if !if_exists {
-        return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
-    }
-    binder.notice(format!("{message}, skipping"));
-    Ok(None)
+    // Even without an expression, the action must pass the checks of a partition tree or a hierarchy.
+    Ok(AlterTable::DropExpression { column: index })
 }
 
 /// Binds `ALTER COLUMN c SET EXPRESSION`. It rewrites the table as a change to the column's own type.
