@@ -7,7 +7,7 @@ use cairn_bench_suite::cpu::ThreadClock;
 use cairn_bench_suite::interleave;
 use cairn_bench_suite::keys::{KeyKind, shuffle};
 use cairn_bench_suite::run::{Metric, Run};
-use cairn_engine_api::{Engine, LogIndex, Op, SpaceId, SpaceOptions, Stamp, Timestamp};
+use cairn_engine_api::{Direction, Engine, KeyRange, LogIndex, Op, SpaceId, SpaceOptions, Stamp, Timestamp};
 use cairn_memtx::{MEMTX_CODE, Memtx, MemtxConfig};
 use rustc_hash::FxHashMap;
 
@@ -15,10 +15,12 @@ use crate::{Error, report};
 
 const LOOKUP: &str = "CPU ns per lookup";
 const INSERT: &str = "CPU ns per insert";
+const SORTED_INSERT: &str = "CPU ns per insert in key order";
+const SCAN: &str = "CPU ns per scanned entry";
 const NODE_BYTES: &str = "inner node bytes per key";
 const BYTES: &str = "bytes per entry";
 pub(super) const ART_PLOTTED: &[&str] = &[LOOKUP, NODE_BYTES];
-pub(super) const HYBRID_PLOTTED: &[&str] = &[BYTES, LOOKUP, INSERT];
+pub(super) const HYBRID_PLOTTED: &[&str] = &[BYTES, LOOKUP, SCAN, INSERT, SORTED_INSERT];
 
 const SPACE: SpaceId = SpaceId::new(MEMTX_CODE, 1);
 
@@ -78,9 +80,12 @@ pub(super) fn hybrid(run: &mut Run, quick: bool) -> Result<(), Error> {
         let entry = |(key, row): (&Vec<u8>, u64)| [&key[..], &row.to_be_bytes()].concat();
         let entries: Vec<Vec<u8>> = kind.keys(count, run.seed).iter().zip(0..).map(entry).collect();
         let mut shuffled: Vec<&Vec<u8>> = entries.iter().collect();
+        let mut sorted: Vec<&Vec<u8>> = shuffled.clone();
+        sorted.sort_unstable();
         shuffle(&mut shuffled, &mut SimRng::new(!run.seed));
         // The copies lie in memory in the order of their use.
         let probes: Vec<Vec<u8>> = shuffled.into_iter().take(count / 4).cloned().collect();
+        let sorted: Vec<Vec<u8>> = sorted.into_iter().cloned().collect();
         for subject in (0..rounds).flat_map(|round| interleave::order(SUBJECTS.len(), round)) {
             let (name, value_bytes) = SUBJECTS[subject];
             let clock = ThreadClock::start();
@@ -95,6 +100,14 @@ pub(super) fn hybrid(run: &mut Run, quick: bool) -> Result<(), Error> {
                 }
             }
             run.add(&case, name, &Metric::lower(LOOKUP), clock.nanos() / probes.len() as f64);
+            let clock = ThreadClock::start();
+            if count_entries(&index)? != count {
+                return Err(wrong_answer(name, run.seed));
+            }
+            run.add(&case, name, &Metric::lower(SCAN), clock.nanos() / count as f64);
+            let clock = ThreadClock::start();
+            let _index = load(sorted.iter().map(|entry| entry.split_at(entry.len() - value_bytes)))?;
+            run.add(&case, name, &Metric::lower(SORTED_INSERT), clock.nanos() / count as f64);
         }
     }
     Ok(())
@@ -114,10 +127,18 @@ fn load<B: AsRef<[u8]>>(rows: impl Iterator<Item = (B, B)>) -> Result<Memtx, Err
     Ok(engine)
 }
 
+fn count_entries(index: &Memtx) -> Result<usize, Error> {
+    let (mut cursor, mut count) = (index.scan(SPACE, KeyRange::ALL, Timestamp::MAX, Direction::Forward)?, 0);
+    while cursor.next()?.is_some() {
+        count += 1;
+    }
+    Ok(count)
+}
+
 fn word(bytes: &[u8]) -> Option<u64> {
     bytes.try_into().ok().map(u64::from_be_bytes)
 }
 
 fn wrong_answer(subject: &str, seed: u64) -> Error {
-    Error::Failed(format!("a lookup in \"{subject}\" returned a wrong answer with --seed {seed}"))
+    Error::Failed(format!("a read of \"{subject}\" returned a wrong answer with --seed {seed}"))
 }
