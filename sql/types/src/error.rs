@@ -193,11 +193,11 @@ impl SqlError {
     /// Appends a line to the CONTEXT field.
     #[must_use]
     pub fn within(mut self, context: impl FnOnce() -> String) -> Self {
-        let context = match self.0.fields.context.take() {
-            Some(inner) => format!("{inner}\n{}", context()),
-            None => context(),
-        };
-        self.0.fields.context = Some(context);
+        match &mut self.0.fields.context {
+            // Every level of a recursion adds a line, so copying the earlier lines would take quadratic time.
+            Some(lines) => lines.extend(["\n", &context()]),
+            none => *none = Some(context()),
+        }
         self
     }
 

@@ -1,6 +1,7 @@
 //! The integration tests, in one program so that they are linked once.
 
 mod aggregates;
+mod errors;
 mod expressions;
 mod golden;
 mod host;
