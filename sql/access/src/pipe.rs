@@ -37,7 +37,7 @@ impl Pipe {
     /// unread. The future may be dropped.
     pub(crate) async fn receive(&mut self) -> io::Result<Message> {
         loop {
-            if let Some(message) = Message::parse(&mut self.input)? {
+            if let Some(message) = self.parse_message()? {
                 return Ok(message);
             }
             for buffer in [&mut self.input, &mut self.output] {
@@ -60,6 +60,12 @@ impl Pipe {
                 return Err(ErrorKind::UnexpectedEof.into());
             }
         }
+    }
+
+    /// The library inlines its large parser, which every crate that awaits [`Self::receive`] would compile again.
+    #[inline(never)]
+    fn parse_message(&mut self) -> io::Result<Option<Message>> {
+        Message::parse(&mut self.input)
     }
 }
 

@@ -324,14 +324,15 @@ pub async fn prepare_local(
 /// Prepares the running transaction as a part of a distributed one, and returns its prepare timestamp. Its commit leaves
 /// a decision row with `participants`, where the catalog shard has the empty name. The caller must wait for durability.
 #[doc(hidden)]
-pub async fn prepare_part(
-    backend: &mut Backend,
-    gid: &str,
+#[inline(never)]
+pub fn prepare_part<'a>(
+    backend: &'a mut Backend,
+    gid: &'a str,
     participants: &[String],
     format: PartFormat,
-) -> Result<(PreparedHandle, Timestamp), SqlError> {
+) -> BoxFuture<'a, Result<(PreparedHandle, Timestamp), SqlError>> {
     let data_shards = participants.iter().filter(|name| !name.is_empty()).cloned().collect();
-    prepare_with(backend, gid, data_shards, Some((format, decision_log::new_row(participants)))).await
+    Box::pin(prepare_with(backend, gid, data_shards, Some((format, decision_log::new_row(participants)))))
 }
 
 /// Commits a prepared part at the transaction's commit timestamp, like [`Core::resolve_prepared`].
