@@ -17,6 +17,11 @@ impl Inbox {
         waker.take()
     }
 
+    /// Moves the events to `out`, and leaves the waker registered.
+    pub(super) fn drain(&self, out: &mut Vec<Event>) {
+        out.append(&mut lock(&self.0).0);
+    }
+
     /// Moves the events to `out`. The next one wakes `waker`.
     pub(super) fn collect(&self, out: &mut Vec<Event>, waker: &Waker) {
         let (events, registered) = &mut *lock(&self.0);

@@ -273,6 +273,9 @@ impl LockManager {
                 }
             });
         }
+        // Another core may have ended this core's wait first, and the primary core collects events only after a session
+        // has left it to write.
+        self.inbox.drain(events);
     }
 
     /// Returns the earliest lock wait deadline, in monotonic nanoseconds.

@@ -224,6 +224,18 @@ fn time_ends_a_wait_and_lets_those_behind_go() {
 }
 
 #[test]
+fn a_core_reports_its_timeout_even_if_another_core_has_ended_the_wait() {
+    let mut locks = Table::new(2);
+    locks.take(0, b"k", LockMode::Update);
+    let Acquired::Queued(ticket) = locks.ask(1, b"k", LockMode::Update, Wait::Wait, Some(100)) else { panic!() };
+    let mut events = Vec::new();
+    LockManager::sharing(locks.locks.table().clone()).expire(100, &mut events);
+    assert_eq!(events, []);
+    locks.locks.expire(100, &mut events);
+    assert_eq!(events, [Event::Timeout(ticket)]);
+}
+
+#[test]
 fn cancelling_after_the_grant_changes_nothing() {
     let mut locks = Table::new(2);
     locks.take(0, b"k", LockMode::Update);
