@@ -89,6 +89,7 @@ fn statements() -> Vec<(&'static str, String, Expect)> {
             Differs("54000", "54000"),
         ),
         ("a text of 50 MB", format!("select 1{}", " ".repeat(50_000_000)), Fine),
+        ("EXPLAIN of EXPLAIN", "explain explain select * from missing".to_owned(), Error("42601")),
         ("a literal of 50 MB", format!("select length('{}')", "x".repeat(50_000_000)), Fine),
     ];
     for depth in [1_000, 20_000, 200_000] {

@@ -356,6 +356,7 @@ impl<'a> Binder<'a> {
 
 /// Authorizes and binds a statement, which may be nested in EXPLAIN or in a CTE.
 fn bind_statement(binder: &mut Binder<'_>, statement: &ast::Statement) -> Result<Statement, SqlError> {
+    binder.stack.check()?;
     authorize(binder, statement)?;
     let bound = match statement {
         ast::Statement::Query(query) => {

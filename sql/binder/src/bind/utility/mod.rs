@@ -118,18 +118,17 @@ pub(super) fn bind_utility(binder: &mut Binder<'_>, syntax: &UtilitySyntax) -> R
 
 fn bind_explained(binder: &mut Binder<'_>, statement: &ast::Statement) -> Result<crate::tree::Statement, SqlError> {
     use cairn_sql_parser::ast::Statement;
-    let bound = bind_statement(binder, statement)?;
-    let explainable = match (statement, &bound) {
-        (Statement::Utility(utility), _) => {
-            matches!(**utility, UtilitySyntax::Execute { .. } | UtilitySyntax::Declare { .. })
-        }
-        (_, crate::tree::Statement::Ddl(ddl)) => matches!(**ddl, crate::ddl::Ddl::CreateTableAs { .. }),
-        _ => true,
-    };
-    if explainable {
-        return Ok(bound);
+    let refused = || error_at(SqlState::SYNTAX_ERROR, "EXPLAIN accepts only a query or a data-modifying statement", 0);
+    // This precedes the binding, so that EXPLAIN EXPLAIN does not recurse.
+    if let Statement::Utility(utility) = statement
+        && !matches!(**utility, UtilitySyntax::Execute { .. } | UtilitySyntax::Declare { .. })
+    {
+        return Err(refused());
     }
-    Err(error_at(SqlState::SYNTAX_ERROR, "EXPLAIN accepts only a query or a data-modifying statement", 0))
+    match bind_statement(binder, statement)? {
+        crate::tree::Statement::Ddl(ddl) if !matches!(*ddl, crate::ddl::Ddl::CreateTableAs { .. }) => Err(refused()),
+        bound => Ok(bound),
+    }
 }
 
 /// Returns the relations of LOCK TABLE: those named, and those that the named views read. Views are described as tables.
