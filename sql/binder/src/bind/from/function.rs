@@ -61,6 +61,7 @@ enum FunctionColumn {
 }
 
 /// Binds a function item. It is implicitly LATERAL.
+#[inline(never)]
 pub(super) fn bind_function_item(
     binder: &mut Binder<'_>,
     functions: &[FunctionRef],

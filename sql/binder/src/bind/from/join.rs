@@ -24,7 +24,20 @@ pub(super) fn bind_join(
 ) -> Result<(FromItem, Vec<ScopeItem>), SqlError> {
     let enclosing = binder.level().in_join_with_aliases;
     binder.level().in_join_with_aliases |= alias.is_some_and(|alias| !alias.columns.is_empty());
-    let (left, left_scope) = bind_table_ref(binder, &join.left, visible)?;
+    let left = bind_table_ref(binder, &join.left, visible)?;
+    complete_join(binder, join, alias, visible, left, enclosing)
+}
+
+/// Binds all of a join but its left side. A chain of joins recurses on the left, without this function's large frame.
+#[inline(never)]
+fn complete_join(
+    binder: &mut Binder<'_>,
+    join: &ast::Join,
+    alias: Option<&Alias>,
+    visible: &[ScopeItem],
+    (left, left_scope): (FromItem, Vec<ScopeItem>),
+    enclosing: bool,
+) -> Result<(FromItem, Vec<ScopeItem>), SqlError> {
     // The right side may refer to the left side laterally, except in a RIGHT or FULL join.
     let reachable = !matches!(join.kind, ast::JoinKind::Right | ast::JoinKind::Full);
     let mut siblings = visible.to_vec();

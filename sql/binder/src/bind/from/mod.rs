@@ -51,6 +51,8 @@ pub(super) fn bind_from(binder: &mut Binder<'_>, refs: &[TableRef]) -> Result<Ve
 }
 
 /// Binds one FROM item. `visible` lists the preceding items, for LATERAL references.
+///
+/// A chain of joins has one of its frames for each table, so the functions for the other items are never inlined.
 fn bind_table_ref(
     binder: &mut Binder<'_>,
     table: &TableRef,
@@ -99,6 +101,7 @@ pub(super) fn with_siblings<T>(
 }
 
 /// Binds a name as a CTE, table, view, sequence or system relation.
+#[inline(never)]
 fn bind_named_item(
     binder: &mut Binder<'_>,
     name: &ObjectName,
@@ -382,6 +385,7 @@ fn bind_sequence_item(
     Ok((FromItem::Sequence { rel, sequence: sequence.clone() }, scope))
 }
 
+#[inline(never)]
 fn bind_subquery_item(
     binder: &mut Binder<'_>,
     query: &ast::Query,

@@ -12,6 +12,7 @@ use cairn_sql_parser::ast::{self, Alias, Call, ExprKind, TableRef};
 
 /// Binds TABLESAMPLE as `SELECT * FROM t WHERE cairn_sampled(percent, seed, ROW(t.*))`, or for `system_rows` as
 /// `SELECT * FROM t ORDER BY random() LIMIT size`.
+#[inline(never)]
 pub(super) fn bind_sample_item(
     binder: &mut Binder<'_>,
     sample: &ast::Sample,
