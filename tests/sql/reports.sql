@@ -27,7 +27,7 @@ SELECT state, day, sum(item), max(price) FROM sale GROUP BY GROUPING SETS ((stat
 SELECT state, count(*), sum(price), avg(item) FROM sale WHERE item > 100 GROUP BY GROUPING SETS ((state), ());
 SELECT state, item, count(DISTINCT day), sum(price) FROM sale WHERE item < 2 GROUP BY CUBE (state, item) ORDER BY 1, 2, 4;
 SELECT state, item, rank() OVER (PARTITION BY grouping(state, item), CASE WHEN grouping(item) = 0 THEN state END ORDER BY sum(price) DESC) AS place, sum(price)
-FROM sale WHERE item < 4 GROUP BY ROLLUP (state, item) ORDER BY 1, 2, 3;
+FROM sale WHERE item < 4 GROUP BY ROLLUP (state, item) ORDER BY 1, 2, 3, 4;
 
 -- Outer joins that a condition makes inner ones, and those that can wait for others.
 SELECT count(*), sum(amount) FROM sale LEFT JOIN refund ON sale = id, calendar WHERE reason = calendar.day;

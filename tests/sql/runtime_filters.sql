@@ -25,7 +25,7 @@ select count(*), sum(t.n) from parent p left join (select parent, count(*) n fro
 select count(*), sum(t.id) from parent p left join (select distinct on (v) parent, id from child order by v, id) t on t.parent = p.id where p.id < 0;
 select count(*), sum(t.id) from parent p left join (select parent, id from child union all select kind, id from parent) t on t.parent = p.id where p.kind = 3;
 select k, (select sum(c.id) from parent p left join child c on c.parent = p.id where p.kind = k) from generate_series(1, 4) k order by 1;
-select p.id, c.id from parent p left join child c on c.parent = p.id order by p.id limit 3;
+select * from (select p.id, c.id from parent p left join child c on c.parent = p.id order by p.id limit 3) t order by 1, 2;
 select p.id from parent p left join child c on c.parent = p.id where c.id is null or c.id % 997 = 0 order by p.id limit 4;
 select p.id from parent p where not exists (select from child c where c.parent = p.id and c.v > 0) order by p.id desc limit 3 offset 70;
 -- The last key of a top-N sort restricts the scans.
