@@ -348,3 +348,31 @@ fn a_new_column_is_filled_while_the_distribution_key_changes() {
         }
     }
 }
+
+#[test]
+fn a_new_column_keeps_the_values_of_its_first_default() {
+    let server = start();
+    let mut client = server.connect();
+    client.ok("create function seven() returns int language plpgsql stable as 'begin return 7; end'");
+    client.ok("create domain lucky as int default seven()");
+    for partitioning in ["", "partition by range (id)"] {
+        for (column, later, sum, next) in [
+            ("serial", "0", "20100", "0"),
+            ("int default nextval('s')", "0", "20100", "0"),
+            ("int default seven()", "0", "1400", "0"),
+            ("lucky", "0", "1400", "0"),
+            ("int default 5", "seven()", "1000", "7"),
+            ("int", "seven()", "0", "7"),
+        ] {
+            client.ok(&format!("create sequence s; create table t (id int primary key) {partitioning} {SHARDED}"));
+            if !partitioning.is_empty() {
+                client.ok("create table part partition of t default");
+            }
+            client.ok("insert into t select generate_series(1, 200)");
+            client.ok(&format!("alter table t add n {column}, alter n set default {later}"));
+            assert_eq!(client.ok("select coalesce(sum(n), 0) from t").value(), sum, "{partitioning}, {column}");
+            assert_eq!(client.ok("insert into t values (0) returning n").value(), next, "{partitioning}, {column}");
+            client.ok("drop table t; drop sequence s");
+        }
+    }
+}

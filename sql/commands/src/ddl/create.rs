@@ -26,7 +26,7 @@ use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_short::{Stop, ddl as data};
 use cairn_sql_types::{Datum, SqlError, SqlState};
 
-use crate::ddl::depend::reference_to;
+use crate::ddl::depend::serial_default;
 use crate::ddl::{DdlContext, DdlResult, apply, stop_from_catalog_error};
 
 impl DdlContext<'_> {
@@ -167,7 +167,7 @@ impl DdlContext<'_> {
             let owned = Sequence { owned_by: Some((table, position)), ..sequence.clone() };
             let oid = self.new_sequence(owned)?;
             if new.identity.is_none() {
-                default = Some(format!("nextval({})", reference_to(oid)).into());
+                default = Some(serial_default(oid));
             }
         }
         Ok(Column {

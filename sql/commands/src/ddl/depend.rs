@@ -471,6 +471,12 @@ pub(crate) fn reference_to(oid: Oid) -> String {
     format!("'{}'::regclass", oid.0)
 }
 
+/// Returns the stored default of a SERIAL column with this sequence.
+#[doc(hidden)]
+pub fn serial_default(sequence: Oid) -> Arc<str> {
+    format!("nextval({})", reference_to(sequence)).into()
+}
+
 /// Returns whether a view's text names this relation.
 fn view_names_relation(view: &View, (schema, name): &(Arc<str>, Arc<str>)) -> bool {
     // Stored view text always parses.

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use cairn_sql_binder::tree::{LockStrength, LockWait};
+use cairn_sql_binder::tree::{Expr, LockStrength, LockWait};
 use cairn_sql_catalog::schema::Table;
 use cairn_sql_commands::changes::{ctid_of, row_id_of};
 use cairn_sql_commands::internal;
@@ -15,7 +15,6 @@ use cairn_sql_exec::core::Core;
 use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::lease::shards_count_updates;
 use cairn_sql_exec::moved_rows::MovingRows;
-use cairn_sql_exec::plan::prepare::bind_column_default;
 use cairn_sql_router::moving::LockedCursors;
 use cairn_sql_router::sharding::{
     distribution_columns, encode_as_key, parameter_rows, quoted_column_list, rows_per_statement, types_of,
@@ -250,19 +249,17 @@ pub(crate) async fn query_table_on_set(
     partial::collect_remote_rows(backend, replica_set, (text, &values), returned, usize::MAX, deadline).await
 }
 
-/// Fills a new column of a remote table with its default, which the coordinator evaluates for each row.
+/// Fills a new column of a remote table with a default, which the coordinator evaluates for each row.
 pub(crate) async fn fill_remote_column(
     backend: &mut Backend,
     table: &Table,
-    column: usize,
+    (column, default): (usize, &Expr),
     deadline: Option<Instant>,
 ) -> Result<(), Failure> {
-    let (catalog, settings, key) = (backend.catalog(), backend.bind_settings(), RowKey(table));
-    let default =
-        backend.with_fold_context(|context| bind_column_default(&catalog, &settings, context, table, column))?;
+    let key = RowKey(table);
     let query = format!("SELECT {} FROM {} AS own", key.names().join(", "), backend.qualified_table_name(table));
     for (set, replica_set) in table.clusters.iter().enumerate() {
-        let value = |context: &EvalContext<'_>| eval_constant(&default, table.columns[column].ty, &[], context);
+        let value = |context: &EvalContext<'_>| eval_constant(default, table.columns[column].ty, &[], context);
         let fill = async |backend: &mut Backend, mut rows: Vec<Vec<Datum>>| {
             for row in &mut rows {
                 row.push(evaluate::evaluate_row(backend, &[], deadline, value).await?);

@@ -12,7 +12,8 @@ use cairn_sql_catalog::{Catalog, Oid};
 use cairn_sql_exec::backend::Backend;
 use cairn_sql_exec::failure::Failure;
 
-use crate::schema::propagate::{self, InitialValues};
+use crate::schema::initial_values::InitialValues;
+use crate::schema::propagate;
 use crate::schema::rebalancer::{lock_tables_for_rebalance, ping_replica_sets, store_rebalanced_tables};
 
 /// Returns a table with a foreign key that can be delegated, and the global table that it references.
@@ -68,5 +69,5 @@ pub(super) async fn enforce_on_coordinator(backend: &mut Backend, target: &Table
 async fn store_and_propagate(backend: &mut Backend, tables: &[Table]) -> Result<(), Failure> {
     let before = backend.catalog();
     store_rebalanced_tables(backend, tables).await?;
-    propagate::propagate_catalog_changes(backend, &before, &InitialValues::new(), None, None).await
+    propagate::propagate_catalog_changes(backend, &before, &InitialValues::default(), None, None).await
 }

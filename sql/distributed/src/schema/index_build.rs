@@ -24,7 +24,8 @@ use crate::commit::messages::{self, Request};
 use crate::constraints::global_indexes;
 use crate::participant::pool::{self, Participant};
 use crate::schema::global_index_build::GlobalIndexBuild;
-use crate::schema::propagate::{self, InitialValues};
+use crate::schema::initial_values::InitialValues;
+use crate::schema::propagate;
 use crate::state::RemoteStateExt;
 use crate::transaction::deadlock;
 
@@ -125,7 +126,8 @@ async fn start(backend: &mut Backend, ddl: &Ddl, deadline: Option<Instant>) -> R
     let (mut requests, mut global) = (Vec::new(), Vec::new());
     for set in &sets {
         let changes =
-            propagate::commands_for(backend, set, (&*before, &*catalog), &InitialValues::new(), None, deadline).await?;
+            propagate::commands_for(backend, set, (&*before, &*catalog), &InitialValues::default(), None, deadline)
+                .await?;
         let mut commands = [changes.columns, changes.rules].concat();
         let created = commands
             .extract_if(.., |text| text.starts_with("CREATE INDEX ") || text.starts_with("CREATE UNIQUE INDEX "));

@@ -8,6 +8,7 @@ pub(crate) mod extensions;
 mod global_index_build;
 mod global_references;
 pub(crate) mod index_build;
+mod initial_values;
 pub(crate) mod migration;
 pub(crate) mod misplaced;
 pub(crate) mod moved_columns;

@@ -21,8 +21,9 @@ use cairn_txn::{LockMode, Wait};
 use crate::constraints::global_indexes;
 use crate::dml::{batches, keyed};
 use crate::query::fetched::RowBuffer;
+use crate::schema::initial_values::InitialValues;
 use crate::schema::partitions::{placed_like, tree_of, with_rows};
-use crate::schema::propagate::{self, InitialValues};
+use crate::schema::propagate;
 use crate::schema::{moved_columns, set_tier};
 use crate::transaction::coordinator;
 
@@ -107,7 +108,7 @@ pub(super) async fn store_tree(
         tree.iter().try_for_each(|table| ddl.update_cross_shard_keys(table)).map(|()| String::new())
     };
     apply::change_catalog(backend, deadline, &mut NullClient, false, &[edit]).await?;
-    Box::pin(propagate::propagate_catalog_changes(backend, &before, &InitialValues::new(), None, deadline)).await?;
+    Box::pin(propagate::propagate_catalog_changes(backend, &before, &InitialValues::default(), None, deadline)).await?;
     let catalog = backend.catalog();
     Ok(tree.iter().filter_map(|table| catalog.table(table.oid).cloned()).collect())
 }

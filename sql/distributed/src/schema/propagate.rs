@@ -8,21 +8,19 @@
 //! arrive after the coordinator has given up and retried, and replace a table that has rows by then.
 //! Only `provision` and `unused_copies` use separate transactions, for objects that hold no rows.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
 use cairn_sql_binder::ddl::{AlterTable, Ddl, Indexes};
-use cairn_sql_binder::remote::RemoteDeparser;
 use cairn_sql_binder::tree::{Query, Statement};
 use cairn_sql_catalog::changes::rebase;
 use cairn_sql_catalog::remote_ddl::copies::{self, RemoteLock, has_type, needed_objects};
-use cairn_sql_catalog::remote_ddl::{Changes, InitialValue, RemoteSchema};
+use cairn_sql_catalog::remote_ddl::{Changes, RemoteSchema};
 use cairn_sql_catalog::routine::Routine;
 use cairn_sql_catalog::schema::{Table, TableKey};
 use cairn_sql_catalog::{Catalog, Oid, check_text};
-use cairn_sql_commands::capture::sent_value;
 use cairn_sql_commands::ddl;
 use cairn_sql_commands::ddl::drop::referencing_tables;
 use cairn_sql_exec::backend::Backend;
@@ -31,23 +29,19 @@ use cairn_sql_exec::failure::Failure;
 use cairn_sql_exec::plan::prepared::Prepared;
 use cairn_sql_exec::transaction::locks::table_tag;
 use cairn_sql_router::placement::TableLocation;
-use cairn_sql_types::functions::quote_literal;
 use cairn_sql_types::user::UserType;
 use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::{LockMode, Shard, TableLockMode};
 
 use crate::constraints::{cross_shard, foreign_keys, global_indexes, validation};
 use crate::dml::{batches, global_tables, keyed};
-use crate::execute;
 use crate::participant::pool::{self, Participant, quote_string};
 use crate::query::gather;
+use crate::schema::initial_values::InitialValues;
 use crate::schema::provision::{self, Requirements};
 use crate::schema::{offline_move, partitions, redistribute, unused_copies};
 use crate::state::RemoteStateExt;
 use crate::transaction::{coordinator, query_snapshot, recovery};
-
-/// The initial values of added or retyped columns, by table and column.
-pub(crate) type InitialValues = BTreeMap<(Oid, usize), InitialValue>;
 
 /// Returns the replica sets that store rows or replicas of any table.
 fn sets_with_tables(catalog: &Catalog) -> BTreeSet<Arc<str>> {
@@ -122,13 +116,13 @@ pub(crate) async fn propagate_ddl(backend: &mut Backend, ddl: &Ddl, deadline: Op
         _ => {}
     }
     global_tables::drop_unusable_replicas(backend, deadline).await?;
-    let values = initial_column_values(backend, ddl)?;
-    for ((table, _), value) in &values {
+    let values = InitialValues::of(backend, ddl)?;
+    for (table, _) in values.filled_here.keys() {
         // A replica's rows are filled by their primary key. If that changes too, the rebalancer copies the table again.
         let is_rekeyed =
             |is: &Arc<Table>| before.table(*table).is_some_and(|was| was.primary_key() != is.primary_key());
         let is = backend.catalog().table(*table).cloned().filter(|is| !is.copies.is_empty() && is_rekeyed(is));
-        if let (InitialValue::FromHere, Some(is)) = (value, is) {
+        if let Some(is) = is {
             redistribute::store_placement(backend, &Table { copies: Vec::new(), ..(*is).clone() }, deadline).await?;
         }
     }
@@ -162,7 +156,7 @@ fn checks_to_validate(before: &Catalog, catalog: &Catalog, values: &InitialValue
     for table in catalog.tables().filter(|table| !table.clusters.is_empty() && !table.is_partitioned()) {
         let Some(was) = before.table(table.oid).filter(|was| !Arc::ptr_eq(was, table)) else { continue };
         for check in table.checks.iter().filter(|check| !check.not_valid && table.is_coordinator_check(check)) {
-            let mut rewritten = table.live_columns().filter(|(at, _)| values.contains_key(&(table.oid, *at)));
+            let mut rewritten = table.live_columns().filter(|(at, _)| values.by_column.contains_key(&(table.oid, *at)));
             if was.checks.iter().all(|old| old.oid != check.oid || old.not_valid)
                 || rewritten.any(|(_, column)| check_text::uses(&check.expression, &column.name))
             {
@@ -234,17 +228,16 @@ pub(crate) async fn propagate_catalog_changes(
     let (catalog, rebased) = (backend.catalog(), rebase(before, &backend.database.catalog()));
     let before = &*rebased;
     Box::pin(unused_copies::drop_outdated(backend, before, &catalog, deadline)).await?;
-    let fills: Vec<_> = values.iter().filter(|(_, value)| matches!(value, InitialValue::FromHere)).collect();
     let mut last = Vec::new();
     for replica_set in sets_with_tables(before) {
         let mut changes = commands_for(backend, &replica_set, (before, &*catalog), values, remade, deadline).await?;
-        if fills.is_empty() {
+        if values.filled_here.is_empty() {
             changes.columns.append(&mut changes.rules);
         }
         run_participant_commands(backend, &replica_set, &changes.columns, deadline).await?;
         last.push((replica_set, changes.rules));
     }
-    for ((table, column), _) in fills {
+    for ((table, column), default) in &values.filled_here {
         let (Some(was), Some(is)) = (before.table(*table), catalog.table(*table)) else { continue };
         if is.is_partitioned() {
             continue;
@@ -256,7 +249,7 @@ pub(crate) async fn propagate_catalog_changes(
         // If the primary key changes, the replica sets have dropped the old one by now and have not created the new
         // one yet.
         let key = if was.primary_key() == is.primary_key() { is.key.clone() } else { TableKey::RowId };
-        keyed::fill_remote_column(backend, &Table { key, ..(**is).clone() }, *column, deadline).await?;
+        keyed::fill_remote_column(backend, &Table { key, ..(**is).clone() }, (*column, default), deadline).await?;
     }
     for (replica_set, rules) in last {
         run_participant_commands(backend, &replica_set, &rules, deadline).await?;
@@ -275,7 +268,7 @@ pub(super) async fn commands_for(
 ) -> Result<Changes, Failure> {
     let (was, is) =
         (RemoteSchema { catalog: before, cluster: replica_set }, RemoteSchema { catalog, cluster: replica_set });
-    let mut changes = is.changes_since(was, values, remade)?;
+    let mut changes = is.changes_since(was, &values.by_column, remade)?;
     let mut shared = BTreeSet::new();
     if !(changes.columns.is_empty() && changes.rules.is_empty()) {
         let kept = was.tables().filter_map(|table| catalog.table(table.oid));
@@ -286,7 +279,7 @@ pub(super) async fn commands_for(
         shared = Box::pin(provision::provide(backend, &replica_set.into(), &required, deadline)).await?;
     }
     if !shared.is_empty() {
-        changes = is.changes_except(was, values, remade, &shared)?;
+        changes = is.changes_except(was, &values.by_column, remade, &shared)?;
     }
     if !changes.columns.is_empty() {
         let mark = recovery::cluster_id(&backend.core).await?;
@@ -355,56 +348,6 @@ async fn free_remote_table_name(
         return Err(name_taken_error(replica_set, name));
     }
     Ok(format!("DROP TABLE IF EXISTS {name} CASCADE"))
-}
-
-/// Returns the column values that an ALTER TABLE assigns to existing remote rows.
-fn initial_column_values(backend: &Backend, ddl: &Ddl) -> Result<InitialValues, SqlError> {
-    let (catalog, settings, mut values) = (backend.catalog(), backend.bind_settings(), InitialValues::new());
-    let Ddl::AlterTable { table, actions, .. } = ddl else { return Ok(values) };
-    let is_remote = |now: &&Arc<Table>| {
-        partitions::tree_of(&catalog, now).iter().any(|own| TableLocation::of_definition(own).is_some())
-    };
-    let Some(now) = catalog.table(table.oid).filter(is_remote) else {
-        return Ok(values);
-    };
-    for (position, action) in actions.iter().map(partitions::without_only).enumerate() {
-        match action {
-            AlterTable::AddColumn { column: new, exists: false } => {
-                let Some((at, column)) = now.column(&new.name) else { continue };
-                if catalog.needs_relation(column.declared().id) {
-                    return Err(execute::unsupported("adding a column of a table's row type to a remote table"));
-                }
-                if let Some(text) = sent_value(backend, position) {
-                    values.insert((now.oid, at), InitialValue::Text(quote_literal(&text)));
-                    continue;
-                }
-                let needs_coordinator = new.sequence.is_some()
-                    || column.default_calls_routine()
-                    || new.default_expr.as_ref().is_some_and(|value| value.needs_coordinator());
-                let value = match &new.default {
-                    _ if needs_coordinator && !column.generated => Some(InitialValue::FromHere),
-                    default => default.clone().map(InitialValue::Text),
-                };
-                values.extend(value.map(|value| ((now.oid, at), value)));
-            }
-            AlterTable::SetTypes { columns, .. } => {
-                for new in columns {
-                    let text = backend.with_eval_context(|eval| {
-                        RemoteDeparser { catalog: &catalog, settings: &settings, eval, params: &[] }
-                            .new_value(table, &new.value)
-                    })?;
-                    values.insert((now.oid, new.column), InitialValue::Text(text));
-                }
-            }
-            _ => {}
-        }
-    }
-    for ((_, at), value) in values.clone() {
-        for partition in catalog.descendants(now) {
-            values.extend(partition.column(&now.columns[at].name).map(|(at, _)| ((partition.oid, at), value.clone())));
-        }
-    }
-    Ok(values)
 }
 
 /// Truncates tables, and those that reference them, on their replica sets.

@@ -24,9 +24,10 @@ use cairn_sql_types::TypeId;
 use crate::participant::pool::DistributedState;
 use crate::query::fetched::RowBuffer;
 use crate::query::results;
+use crate::schema::initial_values::InitialValues;
 use crate::schema::moved_columns;
 use crate::schema::offline_move;
-use crate::schema::propagate::{self, InitialValues};
+use crate::schema::propagate;
 use crate::state::RemoteStateExt;
 use crate::transaction::coordinator;
 
@@ -163,7 +164,7 @@ pub(crate) async fn redistribute_table(
     if let Some(placed) = placed {
         store_placement(backend, &placed, deadline).await?;
         table = backend.catalog().table(placed.oid).cloned().unwrap_or(table);
-        propagate::propagate_catalog_changes(backend, &before, &InitialValues::new(), Some(table.oid), deadline)
+        propagate::propagate_catalog_changes(backend, &before, &InitialValues::default(), Some(table.oid), deadline)
             .await?;
         propagate::create_remote_tables(
             backend,
@@ -175,7 +176,7 @@ pub(crate) async fn redistribute_table(
     } else if distribution_columns(&table).is_empty() {
         table = Arc::new(Table { clusters: from[..1].to_vec(), spread: None, ..(*table).clone() });
         store_placement(backend, &table, deadline).await?;
-        propagate::propagate_catalog_changes(backend, &before, &InitialValues::new(), None, deadline).await?;
+        propagate::propagate_catalog_changes(backend, &before, &InitialValues::default(), None, deadline).await?;
     }
     offline_move::load_buffer(backend, &table, Arc::new(buffer), deadline).await?;
     // Moving rows needs no constraint checks.

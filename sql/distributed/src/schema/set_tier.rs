@@ -29,7 +29,8 @@ use cairn_sql_types::{Datum, SqlError, SqlState};
 use cairn_txn::LockMode;
 
 use crate::dml::insert;
-use crate::schema::propagate::{self, InitialValues};
+use crate::schema::initial_values::InitialValues;
+use crate::schema::propagate;
 use crate::schema::{migration, moved_columns, offline_move, partitions, provision, rebalancer, redistribute};
 use crate::state::CoreStateExt;
 use crate::state::RemoteStateExt;
@@ -94,8 +95,14 @@ pub(crate) async fn set_tier(
     } else {
         redistribute::store_placement(backend, &moved, deadline).await?;
     }
-    propagate::propagate_catalog_changes(backend, &before, &InitialValues::new(), moves.then_some(old.oid), deadline)
-        .await?;
+    propagate::propagate_catalog_changes(
+        backend,
+        &before,
+        &InitialValues::default(),
+        moves.then_some(old.oid),
+        deadline,
+    )
+    .await?;
     if is_redistributed && !moves {
         redistribute::redistribute_table(backend, old.oid, deadline).await?;
     }
