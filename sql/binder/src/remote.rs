@@ -7,6 +7,7 @@
 mod barriers;
 mod constants;
 mod deparse;
+mod implications;
 mod init_plans;
 #[doc(hidden)]
 pub mod interleaved;
@@ -20,6 +21,7 @@ mod top_rows;
 pub mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 use std::sync::Arc;
 
 use cairn_sql_catalog::schema::Table;
@@ -33,6 +35,7 @@ use cairn_sql_types::row::UPDATES_COLUMN;
 use cairn_sql_types::{SqlError, TypeId};
 
 pub use self::deparse::{RemoteDeparser, explained_text, with_named_types};
+use self::implications::Implications;
 use crate::key_query::ROW_ID_TYPE;
 use crate::partition::PARTITION_ROW_KEY_COLUMN;
 use crate::stages::Visit;
@@ -134,10 +137,10 @@ impl Statement {
         let mut fixed = FixedColumns::new();
         match self {
             Statement::Update(update) => {
-                Joined { from: &update.from, changed, filter: &update.filter }.annotate(&mut found, &mut fixed);
+                Joined::new(&update.from, changed, &update.filter).annotate(&mut found, &mut fixed);
             }
             Statement::Delete(delete) => {
-                Joined { from: &delete.using, changed, filter: &delete.filter }.annotate(&mut found, &mut fixed);
+                Joined::new(&delete.using, changed, &delete.filter).annotate(&mut found, &mut fixed);
             }
             _ => {}
         }
@@ -173,12 +176,11 @@ impl Statement {
         let Some((first, columns)) = relations.first() else { return false };
         let mut known: BTreeMap<ColumnId, usize> = columns.iter().map(|column| (*first, *column)).zip(0..).collect();
         self.visit(&mut Selects(&mut |select| {
-            let joined = Joined::of(select);
-            let common_conditions = joined.common_conditions();
+            let mut joined = Joined::of(select);
             for (rel, _) in relations {
-                let Some(conditions_on) = joined.conditions_on(*rel, &common_conditions) else { continue };
+                let Some(implied) = joined.implications(*rel, &FixedColumns::new()) else { continue };
                 let mut found = known.clone();
-                propagate(&equalities(&conditions_on), &mut found, |number, _| *number);
+                implied.equal.propagate(&mut found, |number, _| *number);
                 known.extend(found.into_iter().filter(|((of, _), _)| of == rel));
             }
         }));
@@ -249,8 +251,13 @@ impl InsertSource {
 /// Returns whether `rel` is a table or subquery in `item` that is not on the nullable side of an outer join. Only then
 /// can a WHERE condition be applied to it before the join.
 pub fn is_preserved(item: &FromItem, rel: RelId) -> bool {
+    any_preserved(item, &mut |own| own == rel)
+}
+
+/// Calls `test` for each [preserved](is_preserved) relation, until it returns true.
+fn any_preserved(item: &FromItem, test: &mut dyn FnMut(RelId) -> bool) -> bool {
     match item {
-        FromItem::Table { rel: own, .. } | FromItem::Subquery { rel: own, .. } => *own == rel,
+        FromItem::Table { rel, .. } | FromItem::Subquery { rel, .. } => test(*rel),
         FromItem::Join { kind, left, right, .. } => {
             let (keeps_left, keeps_right) = match kind {
                 JoinKind::Inner | JoinKind::Cross => (true, true),
@@ -258,7 +265,7 @@ pub fn is_preserved(item: &FromItem, rel: RelId) -> bool {
                 JoinKind::Right => (false, true),
                 JoinKind::Full => (false, false),
             };
-            (keeps_left && is_preserved(left, rel)) || (keeps_right && is_preserved(right, rel))
+            (keeps_left && any_preserved(left, test)) || (keeps_right && any_preserved(right, test))
         }
         _ => false,
     }
@@ -267,50 +274,63 @@ pub fn is_preserved(item: &FromItem, rel: RelId) -> bool {
 /// The FROM list and WHERE of one query level, with the target of UPDATE or DELETE.
 struct Joined<'a> {
     from: &'a [FromItem],
-    changed: Option<RelId>,
-    filter: &'a Option<Expr>,
+    /// The relations that are not on the nullable side of an outer join.
+    preserved: BTreeSet<RelId>,
+    /// The conditions that every result row satisfies: those of WHERE and of inner joins.
+    common_conditions: Vec<&'a Expr>,
+    /// What they imply, which all preserved relations share. It is computed on demand.
+    common: Option<Rc<Implications<'a>>>,
 }
 
 impl<'a> Joined<'a> {
+    fn new(from: &'a [FromItem], changed: Option<RelId>, filter: &'a Option<Expr>) -> Self {
+        let (mut preserved, mut common_conditions) = (BTreeSet::from_iter(changed), Vec::new());
+        filter.iter().for_each(|filter| immutable_conjuncts(filter, &mut common_conditions));
+        for item in from {
+            any_preserved(item, &mut |rel| {
+                preserved.insert(rel);
+                false
+            });
+            inner_conditions(item, &mut common_conditions);
+        }
+        Self { from, preserved, common_conditions, common: None }
+    }
+
+    fn of(select: &'a Select) -> Self {
+        Self::new(&select.from, None, &select.filter)
+    }
+
     /// Adds this level's conditions and equalities to the references of its tables. `fixed` holds the fixed columns of
     /// the enclosing levels, and receives those of this level.
-    fn annotate(&self, references: &mut [TableReference], fixed: &mut FixedColumns) {
-        let common_conditions = self.common_conditions();
+    fn annotate(mut self, references: &mut [TableReference], fixed: &mut FixedColumns) {
         for reference in references {
-            let Some(conditions_on) = self.conditions_on(reference.rel, &common_conditions) else { continue };
-            let own = |part: &&&Expr| {
-                let columns = part.columns();
-                !columns.is_empty() && columns.iter().all(|(rel, ..)| *rel == reference.rel)
-            };
-            let both_ways = |[one, other]: [ColumnId; 2]| [(one, other), (other, one)];
-            let equal = equalities(&conditions_on).into_iter().flat_map(both_ways);
-            let equal = equal.filter(|((rel, _), (other, _))| *rel == reference.rel && other != rel);
-            reference.equal = equal.map(|((_, column), other)| (column, other)).collect();
-            reference.conditions = conditions_on.iter().filter(own).map(|part| (*part).clone()).collect();
-            for ((rel, column), condition) in fixed_columns(&conditions_on, fixed) {
-                if rel != reference.rel {
-                    continue;
-                }
-                if reference.fixed_value(column).is_none() {
+            let Some(implied) = self.implications(reference.rel, fixed) else { continue };
+            reference.equal = implied.equal.with_other_relations(reference.rel);
+            reference.conditions = implied.conditions_only_on(reference.rel);
+            for (place, condition) in implied.fixed_columns(reference.rel, fixed) {
+                if reference.fixed_value(place.1).is_none() {
                     reference.conditions.push(condition.clone());
                 }
-                fixed.insert((rel, column), condition);
+                // The common conditions may pass on a value that only an outer join has fixed.
+                if fixed.insert(place, condition).is_none() && !self.preserved.contains(&reference.rel) {
+                    self.common = None;
+                }
             }
         }
-        self.from.iter().for_each(|item| self.fix_subquery_columns(item, &common_conditions, fixed));
+        self.from.iter().for_each(|item| self.fix_subquery_columns(item, fixed));
     }
 
     /// Passes the fixed columns of the views and subqueries in `item` on to the columns that they select.
-    fn fix_subquery_columns(&self, item: &FromItem, common_conditions: &[&'a Expr], fixed: &mut FixedColumns) {
+    fn fix_subquery_columns(&mut self, item: &FromItem, fixed: &mut FixedColumns) {
         match item {
             FromItem::Join { left, right, .. } => {
-                self.fix_subquery_columns(left, common_conditions, fixed);
-                self.fix_subquery_columns(right, common_conditions, fixed);
+                self.fix_subquery_columns(left, fixed);
+                self.fix_subquery_columns(right, fixed);
             }
             FromItem::Subquery { rel, subquery, .. } => {
-                let Some(conditions) = self.conditions_on(*rel, common_conditions) else { return };
-                for ((of, column), condition) in fixed_columns(&conditions, fixed) {
-                    if let Some(source) = filterable_source(&subquery.query, column).filter(|_| of == *rel) {
+                let Some(implied) = self.implications(*rel, fixed) else { return };
+                for ((_, column), condition) in implied.fixed_columns(*rel, fixed) {
+                    if let Some(source) = filterable_source(&subquery.query, column) {
                         fixed.insert(source, with_column(condition, source));
                     }
                 }
@@ -319,33 +339,20 @@ impl<'a> Joined<'a> {
         }
     }
 
-    fn of(select: &'a Select) -> Self {
-        Self { from: &select.from, changed: None, filter: &select.filter }
-    }
-
-    /// Returns the conditions that every result row satisfies: those of WHERE and of inner joins.
-    fn common_conditions(&self) -> Vec<&'a Expr> {
-        let mut common_conditions = Vec::new();
-        self.filter.iter().for_each(|filter| immutable_conjuncts(filter, &mut common_conditions));
-        self.from.iter().for_each(|item| inner_conditions(item, &mut common_conditions));
-        common_conditions
-    }
-
-    /// Returns the conditions that every contributing row of `rel` satisfies. Returns `None` if `rel` is not at this
+    /// Analyzes the conditions that every contributing row of `rel` satisfies. Returns `None` if `rel` is not at this
     /// level or if nothing can be concluded about it.
-    fn conditions_on(&self, rel: RelId, common_conditions: &[&'a Expr]) -> Option<Vec<&'a Expr>> {
-        if self.is_preserved(rel) {
-            return Some(common_conditions.to_vec());
+    fn implications(&mut self, rel: RelId, fixed: &FixedColumns) -> Option<Rc<Implications<'a>>> {
+        if self.preserved.contains(&rel) {
+            let analyze = || Rc::new(Implications::of(&self.common_conditions, fixed));
+            return Some(self.common.get_or_insert_with(analyze).clone());
         }
-        let mut conditions_on = Vec::new();
-        let is_nullable_side = self.from.iter().any(|item| outer_conditions(item, rel, &mut conditions_on));
-        let is_certain = |part: &&&Expr| part.columns().iter().all(|(rel, ..)| self.is_preserved(*rel));
-        conditions_on.extend(common_conditions.iter().filter(is_certain));
-        is_nullable_side.then_some(conditions_on)
-    }
-
-    fn is_preserved(&self, rel: RelId) -> bool {
-        self.changed == Some(rel) || self.from.iter().any(|item| is_preserved(item, rel))
+        let mut conditions = Vec::new();
+        if !self.from.iter().any(|item| outer_conditions(item, rel, &mut conditions)) {
+            return None;
+        }
+        let is_certain = |part: &&&Expr| part.columns().iter().all(|(rel, ..)| self.preserved.contains(rel));
+        conditions.extend(self.common_conditions.iter().filter(is_certain));
+        Some(Rc::new(Implications::of(&conditions, fixed)))
     }
 }
 
@@ -412,21 +419,6 @@ fn outer_conditions<'a>(item: &'a FromItem, rel: RelId, found: &mut Vec<&'a Expr
     outer.is_some() || outer_conditions(left, rel, found) || outer_conditions(right, rel, found)
 }
 
-/// Returns the columns that must equal a fixed value, directly or through equalities between columns.
-fn fixed_columns(conditions: &[&Expr], outside: &FixedColumns) -> FixedColumns {
-    let mut found = outside.clone();
-    for condition in conditions {
-        let Some([left, right]) = sides(condition) else { continue };
-        for (own, value) in [(left, right), (right, left)] {
-            if let Some((place, _)) = as_column(own).filter(|_| value.columns().is_empty()) {
-                found.insert(place, (*condition).clone());
-            }
-        }
-    }
-    propagate(&equalities(conditions), &mut found, |condition, to| with_column(condition.clone(), to));
-    found
-}
-
 /// Returns the operand's column and type, looking through the relabeling of `varchar` as `text`.
 fn as_column(operand: &Expr) -> Option<(ColumnId, TypeId)> {
     match operand {
@@ -445,32 +437,6 @@ fn sides(condition: &Expr) -> Option<&[Expr; 2]> {
             args.as_slice().try_into().ok()
         }
         _ => None,
-    }
-}
-
-/// Returns the pairs of columns of the same type that the conditions equate.
-fn equalities(conditions: &[&Expr]) -> Vec<[ColumnId; 2]> {
-    let columns = |condition: &&Expr| {
-        let [left, right] = sides(condition)?;
-        let ((one, ty), (other, their)) = (as_column(left)?, as_column(right)?);
-        (ty == their).then_some([one, other])
-    };
-    conditions.iter().filter_map(columns).collect()
-}
-
-/// Propagates the entries of `known` transitively over the equalities. `derive` adapts an entry to another column.
-fn propagate<T>(equal: &[[ColumnId; 2]], known: &mut BTreeMap<ColumnId, T>, derive: impl Fn(&T, ColumnId) -> T) {
-    let mut before = usize::MAX;
-    while before != known.len() {
-        before = known.len();
-        for [one, other] in equal {
-            for (from, to) in [(one, other), (other, one)] {
-                if let (Some(what), false) = (known.get(from), known.contains_key(to)) {
-                    let what = derive(what, *to);
-                    known.insert(*to, what);
-                }
-            }
-        }
     }
 }
 
