@@ -376,3 +376,16 @@ fn a_new_column_keeps_the_values_of_its_first_default() {
         }
     }
 }
+
+/// A planner that tried each pair of tables with each condition would need an hour for this.
+#[test]
+fn hundreds_of_tables_can_be_joined() {
+    let server = start();
+    let mut client = server.connect();
+    for placement in ["", SHARDED] {
+        client.ok(&format!("create table t (id int primary key) {placement}; insert into t values (4), (5), (6)"));
+        let joins: String = (1..400).map(|at| format!(" join t t{at} on t{at}.id = t{}.id", at - 1)).collect();
+        assert_eq!(client.ok(&format!("select sum(t399.id) from t t0 {joins} where t0.id = 5")).value(), "5");
+        client.ok("drop table t");
+    }
+}

@@ -10,12 +10,14 @@
 //! no equality                                   left * right
 //! ```
 
+use std::collections::BTreeMap;
+
 use cairn_sql_binder::tree::{Expr as Tree, FromItem, RelId};
 use cairn_sql_catalog::schema::{Table, TableKey};
 use cairn_sql_types::SqlError;
 use cairn_sql_types::comparison::Comparison;
 use datafusion::common::JoinType;
-use rustc_hash::FxHashSet;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::Lowerer;
 use super::build::{has_subquery, one_row, rels};
@@ -34,12 +36,12 @@ pub(super) struct Unit {
     pub(super) rels: FxHashSet<RelId>,
     /// The estimated row count.
     pub(super) rows: usize,
-    keys: Vec<UniqueKey>,
+    keys: FxHashMap<RelId, Vec<UniqueKey>>,
 }
 
 /// A unique key of one of a unit's tables.
 struct UniqueKey {
-    columns: Vec<(RelId, usize)>,
+    columns: Vec<usize>,
     /// The row count of the whole table.
     rows: usize,
 }
@@ -54,19 +56,17 @@ pub(super) struct Waiting<'a> {
 impl Unit {
     /// Creates a unit without unique keys.
     pub(super) fn new(plan: Plan, rels: FxHashSet<RelId>, rows: usize) -> Self {
-        Self { plan, rels, rows, keys: Vec::new() }
+        Self { plan, rels, rows, keys: FxHashMap::default() }
     }
 
     /// Adds the unique keys of a table that has `rows` rows in total.
     pub(super) fn with_keys(mut self, table: &Table, rel: RelId, rows: usize) -> Self {
-        let key = |columns: Vec<usize>| UniqueKey {
-            columns: columns.into_iter().map(|column| (rel, column)).collect(),
-            rows,
-        };
+        let key = |columns: Vec<usize>| UniqueKey { columns, rows };
+        let keys = self.keys.entry(rel).or_default();
         if let TableKey::Primary { columns, .. } = &table.key {
-            self.keys.push(key(columns.to_vec()));
+            keys.push(key(columns.to_vec()));
         }
-        self.keys.extend(table.indexes.iter().filter_map(|index| index.key()).map(key));
+        keys.extend(table.indexes.iter().filter_map(|index| index.key()).map(key));
         self
     }
 }
@@ -85,6 +85,7 @@ impl Lowerer {
             units.push(Unit::new(one_row(), FxHashSet::default(), 1));
         }
         loop {
+            self.run.check_cancel()?;
             let mut next = match (best_pair(&units, open), ready(&units, &waiting)) {
                 (Some((a, b)), _) => self.join_pair(&mut units, (a, b), open)?,
                 (None, Some((unit, item))) => {
@@ -118,10 +119,10 @@ impl Lowerer {
         late: &mut Vec<Tree>,
         open: &mut Vec<Tree>,
     ) -> Result<bool, SqlError> {
+        let owners = Owners::of(&*units);
         let connects = |(at, condition): (usize, &Tree)| {
-            let pair = pairs(units)
-                .find(|(a, b)| !is_volatile(condition) && equal_sides(condition, &units[*a], &units[*b]).is_some());
-            Some((at, pair?))
+            let (pair, _) = owners.equality(condition).filter(|_| !is_volatile(condition))?;
+            Some((at, pair))
         };
         let Some((at, (a, b))) = late.iter().enumerate().find_map(connects) else { return Ok(false) };
         let equality = late.remove(at).map_children(&mut |side| {
@@ -164,16 +165,14 @@ impl Lowerer {
         Ok(late)
     }
 
-    fn join_pair(
-        &mut self,
-        units: &mut Vec<Unit>,
-        (a, b): (usize, usize),
-        open: &mut Vec<Tree>,
-    ) -> Result<Unit, SqlError> {
+    fn join_pair(&mut self, units: &mut Vec<Unit>, (a, b): Pair, open: &mut Vec<Tree>) -> Result<Unit, SqlError> {
         debug_assert!(a < b, "a pair in order");
         let right = units.remove(b);
         let left = units.remove(a);
-        let rows = joined_rows(&left, &right, open).unwrap_or_else(|| left.rows.saturating_mul(right.rows));
+        let rows = match Owners::of([&left, &right]).equalities(open).get(&(0, 1)) {
+            Some(sides) => joined_rows(&left, &right, sides),
+            None => left.rows.saturating_mul(right.rows),
+        };
         // DataFusion builds the hash table from the left side.
         let (mut left, right) = if left.rows <= right.rows { (left, right) } else { (right, left) };
         left.rels.extend(&right.rels);
@@ -188,34 +187,71 @@ impl Lowerer {
     }
 }
 
-/// Returns the positions, in ascending order, of the connected pair with the smallest estimated join.
-fn best_pair(units: &[Unit], open: &[Tree]) -> Option<(usize, usize)> {
-    let connected = pairs(units).filter_map(|(a, b)| Some((joined_rows(&units[a], &units[b], open)?, (a, b))));
-    connected.min_by_key(|(rows, _)| *rows).map(|(_, pair)| pair)
+/// The positions of two units, in ascending order.
+type Pair = (usize, usize);
+
+/// The operands of a condition on a [`Pair`], in the order of the units.
+type Sides<'a> = (&'a Tree, &'a Tree);
+
+/// The position of the unit that has each relation. With it, one pass over the conditions finds all connected pairs.
+struct Owners(FxHashMap<RelId, usize>);
+
+impl Owners {
+    fn of<'a>(units: impl IntoIterator<Item = &'a Unit>) -> Self {
+        Self(units.into_iter().zip(0..).flat_map(|(unit, at)| unit.rels.iter().map(move |rel| (*rel, at))).collect())
+    }
+
+    /// Returns the units that an expression refers to, in ascending order, if they have all of its relations.
+    fn used_by(&self, expr: &Tree) -> Option<Vec<usize>> {
+        let mut used = rels(expr).iter().map(|rel| self.0.get(rel).copied()).collect::<Option<Vec<_>>>()?;
+        used.sort_unstable();
+        used.dedup();
+        Some(used)
+    }
+
+    /// Returns the units of two operands, if each refers to exactly one unit and these differ.
+    fn split<'a>(&self, one: &'a Tree, other: &'a Tree) -> Option<(Pair, Sides<'a>)> {
+        match (&*self.used_by(one)?, &*self.used_by(other)?) {
+            (&[a], &[b]) if a < b => Some(((a, b), (one, other))),
+            (&[b], &[a]) if a < b => Some(((a, b), (other, one))),
+            _ => None,
+        }
+    }
+
+    /// Returns the units that a condition connects, if it is an equality.
+    fn equality<'a>(&self, condition: &'a Tree) -> Option<(Pair, Sides<'a>)> {
+        let Tree::Call { function, args, .. } = condition else { return None };
+        let (Some(Comparison::Equal), [one, other]) = (Comparison::of(function), args.as_slice()) else { return None };
+        self.split(one, other)
+    }
+
+    /// Groups the equalities by the units that they connect.
+    fn equalities<'a>(&self, conditions: &'a [Tree]) -> BTreeMap<Pair, Vec<Sides<'a>>> {
+        let mut found: BTreeMap<Pair, Vec<Sides<'a>>> = BTreeMap::new();
+        for (pair, sides) in conditions.iter().filter_map(|condition| self.equality(condition)) {
+            found.entry(pair).or_default().push(sides);
+        }
+        found
+    }
+}
+
+/// Returns the connected pair with the smallest estimated join.
+fn best_pair(units: &[Unit], open: &[Tree]) -> Option<Pair> {
+    let connected = Owners::of(units).equalities(open).into_iter();
+    connected.min_by_key(|((a, b), sides)| joined_rows(&units[*a], &units[*b], sides)).map(|(pair, _)| pair)
 }
 
 /// Returns the first pair that an array condition connects.
-fn pair_by_elements(units: &[Unit], open: &[Tree]) -> Option<(usize, usize)> {
-    let conditions: Vec<OneOf<'_>> = open.iter().filter_map(OneOf::of).collect();
-    let looks =
-        |a: usize, b: usize| conditions.iter().any(|one| is_split(one.operand, &one.array, &units[a], &units[b]));
-    pairs(units).find(|(a, b)| looks(*a, *b) || looks(*b, *a))
+fn pair_by_elements(units: &[Unit], open: &[Tree]) -> Option<Pair> {
+    let owners = Owners::of(units);
+    open.iter().filter_map(OneOf::of).filter_map(|one| Some(owners.split(one.operand, &one.array)?.0)).min()
 }
 
 /// Returns the pair with the fewest combinations of rows among those whose join a condition filters.
-fn pair_by_condition(units: &[Unit], open: &[Tree]) -> Option<(usize, usize)> {
-    let conditions: Vec<FxHashSet<RelId>> = open.iter().map(rels).collect();
-    let connects = |used: &FxHashSet<RelId>, a: &Unit, b: &Unit| {
-        !used.is_disjoint(&a.rels)
-            && !used.is_disjoint(&b.rels)
-            && used.iter().all(|rel| a.rels.contains(rel) || b.rels.contains(rel))
-    };
-    let connected = pairs(units).filter(|(a, b)| conditions.iter().any(|used| connects(used, &units[*a], &units[*b])));
-    connected.min_by_key(|(a, b)| units[*a].rows.saturating_mul(units[*b].rows))
-}
-
-fn pairs(units: &[Unit]) -> impl Iterator<Item = (usize, usize)> {
-    (0..units.len()).flat_map(|a| (a + 1..units.len()).map(move |b| (a, b)))
+fn pair_by_condition(units: &[Unit], open: &[Tree]) -> Option<Pair> {
+    let owners = Owners::of(units);
+    let connected = open.iter().filter_map(|condition| <[usize; 2]>::try_from(owners.used_by(condition)?).ok());
+    connected.map(Pair::from).min_by_key(|&(a, b)| (units[a].rows.saturating_mul(units[b].rows), a, b))
 }
 
 /// Returns a unit and a waiting item whose references that unit satisfies.
@@ -226,38 +262,20 @@ fn ready(units: &[Unit], waiting: &[Waiting<'_>]) -> Option<(usize, usize)> {
     })
 }
 
-/// Estimates the rows of a join, or returns `None` if no equality connects the units.
-fn joined_rows(left: &Unit, right: &Unit, open: &[Tree]) -> Option<usize> {
-    let sides: Vec<(&Tree, &Tree)> = open.iter().filter_map(|condition| equal_sides(condition, left, right)).collect();
-    if sides.is_empty() {
-        return None;
-    }
+/// Estimates the rows of a join on these equalities.
+fn joined_rows(left: &Unit, right: &Unit, sides: &[Sides<'_>]) -> usize {
     let left_columns: Vec<_> = sides.iter().filter_map(|(side, _)| column(side)).collect();
     let right_columns: Vec<_> = sides.iter().filter_map(|(_, side)| column(side)).collect();
     let covered = |unit: &Unit, given: &[(RelId, usize)]| {
-        let keys = unit.keys.iter().filter(|key| key.columns.iter().all(|column| given.contains(column)));
-        keys.map(|key| key.rows).max()
+        let keys = given.iter().flat_map(|(rel, _)| unit.keys.get(rel).into_iter().flatten().map(|key| (*rel, key)));
+        let keys = keys.filter(|(rel, key)| key.columns.iter().all(|column| given.contains(&(*rel, *column))));
+        keys.map(|(_, key)| key.rows).max()
     };
     let values = covered(left, &left_columns).max(covered(right, &right_columns));
     let values = values.unwrap_or_else(|| VALUES.min(left.rows).min(right.rows));
     // The product of two row counts can overflow `usize`.
     let rows = left.rows as u128 * right.rows as u128 / values.max(1) as u128;
-    Some(usize::try_from(rows).unwrap_or(usize::MAX))
-}
-
-/// Returns the left and right operand of an equality that connects the two units.
-fn equal_sides<'a>(condition: &'a Tree, left: &Unit, right: &Unit) -> Option<(&'a Tree, &'a Tree)> {
-    let Tree::Call { function, args, .. } = condition else { return None };
-    let (Some(Comparison::Equal), [a, b]) = (Comparison::of(function), args.as_slice()) else { return None };
-    [(a, b), (b, a)].into_iter().find(|(a, b)| is_split(a, b, left, right))
-}
-
-/// Returns whether `a` refers only to the left unit and `b` only to the right one.
-fn is_split(a: &Tree, b: &Tree, left: &Unit, right: &Unit) -> bool {
-    [(a, left), (b, right)].iter().all(|(side, unit)| {
-        let used = rels(side);
-        !used.is_empty() && used.is_subset(&unit.rels)
-    })
+    usize::try_from(rows).unwrap_or(usize::MAX)
 }
 
 fn column(side: &Tree) -> Option<(RelId, usize)> {
