@@ -607,3 +607,20 @@ fn the_arms_of_an_or_guard_the_key_of_an_outer_join() {
         assert_eq!(client.ok(&format!("select count(*), count(kind) from {from} on {on}")).text(), "3,2");
     }
 }
+
+#[test]
+fn explain_refuses_the_statements_that_store_a_query() {
+    let server = Server::start(&[]);
+    let mut client = server.connect();
+    client.ok("create materialized view m as select 1 with no data");
+    for statement in [
+        "declare c cursor for select 1",
+        "create table t as select 1",
+        "select 1 into t",
+        "create materialized view t as select 1",
+        "refresh materialized view m",
+    ] {
+        assert_eq!(client.err(&format!("explain analyze {statement}")), "0A000", "{statement}");
+    }
+    assert_eq!(client.ok("select to_regclass('t') is null and not ispopulated from pg_matviews").value(), "t");
+}

@@ -117,6 +117,7 @@ pub(super) fn bind_utility(binder: &mut Binder<'_>, syntax: &UtilitySyntax) -> R
 }
 
 fn bind_explained(binder: &mut Binder<'_>, statement: &ast::Statement) -> Result<crate::tree::Statement, SqlError> {
+    use crate::ddl::Ddl;
     use cairn_sql_parser::ast::Statement;
     let refused = || error_at(SqlState::SYNTAX_ERROR, "EXPLAIN accepts only a query or a data-modifying statement", 0);
     // This precedes the binding, so that EXPLAIN EXPLAIN does not recurse.
@@ -126,7 +127,9 @@ fn bind_explained(binder: &mut Binder<'_>, statement: &ast::Statement) -> Result
         return Err(refused());
     }
     match bind_statement(binder, statement)? {
-        crate::tree::Statement::Ddl(ddl) if !matches!(*ddl, crate::ddl::Ddl::CreateTableAs { .. }) => Err(refused()),
+        crate::tree::Statement::Ddl(ddl) if !matches!(*ddl, Ddl::CreateTableAs { .. } | Ddl::Refresh { .. }) => {
+            Err(refused())
+        }
         bound => Ok(bound),
     }
 }
