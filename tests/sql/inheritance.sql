@@ -117,4 +117,11 @@ execute total;
 deallocate total;
 -- refused
 create temporary table scratch () inherits (city);
+-- A write through the parent checks the domains in the children's rows.
+create domain above_zero as int check (value > 0);
+create table counted (n above_zero);
+create table counted_child () inherits (counted);
+insert into counted_child values (1);
+update counted set n = n - 1;
+select * from counted;
 reset default_table_access_method;

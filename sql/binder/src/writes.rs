@@ -50,6 +50,14 @@ pub struct BoundCheck {
     pub view: bool,
 }
 
+impl BoundCheck {
+    /// Returns whether this checks a column against its domain. Only such checks have no name.
+    #[doc(hidden)]
+    pub fn is_of_domain(&self) -> bool {
+        self.name.is_empty()
+    }
+}
+
 /// ON CONFLICT
 #[derive(Clone, Debug)]
 pub struct OnConflict {

@@ -188,7 +188,7 @@ pub fn compute_generated(
     Ok(())
 }
 
-/// Checks NOT NULL and CHECK constraints on proposed rows that are not sent to any replica set. As in PostgreSQL, these
+/// Checks domain, NOT NULL and CHECK constraints on proposed rows that are not sent to any replica set. As in PostgreSQL, these
 /// constraints are checked before ON CONFLICT looks for a conflict.
 pub fn check_rows(
     table: &Arc<Table>,
@@ -201,6 +201,9 @@ pub fn check_rows(
     compute_generated(table, &mut rows, catalog, context)?;
     let checks = planner.table_checks(table).map_err(unsupported)?;
     for row in rows {
+        for (at, domain) in table.live_columns().filter_map(|(at, column)| Some((at, column.domain?))) {
+            context.host.check_domain(domain, row[at].clone(), context)?;
+        }
         let sources = [Source::Values(&row)];
         if let Some((null, _)) = table.live_columns().find(|(at, column)| column.not_null && row[*at].is_null()) {
             return Err(messages::not_null(errors, table, null, &sources[0]));

@@ -126,7 +126,9 @@ impl RoutingPlan {
         let applies = |name: &str| table.oid == root.oid || inheritable_check(root, name).is_some();
         let mapped = of_statement
             .iter()
-            .filter(|check| check.policy_event().is_none() && (check.view || applies(&check.name)))
+            .filter(|check| {
+                check.policy_event().is_none() && (check.view || check.is_of_domain() || applies(&check.name))
+            })
             .map(mapped)
             .collect::<Result<Vec<_>, SqlError>>()?;
         let mut checks = planner.table_checks(table).map_err(refused)?;
