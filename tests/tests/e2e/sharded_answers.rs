@@ -377,6 +377,31 @@ fn a_new_column_keeps_the_values_of_its_first_default() {
     }
 }
 
+#[test]
+fn a_new_column_of_a_domain_is_filled_from_a_sequence() {
+    let server = start();
+    let mut client = server.connect();
+    client.ok("create sequence s; create domain counted as int default nextval('s')");
+    client.ok("create domain positive as int not null check (value > 0)");
+    for partitioning in ["", "partition by range (id)"] {
+        for column in ["counted", "counted unique", "positive default nextval('s')"] {
+            client.ok(&format!("alter sequence s restart; create table t (id int) {partitioning} {SHARDED}"));
+            if !partitioning.is_empty() {
+                client.ok("create table part partition of t default");
+            }
+            client.ok("insert into t select generate_series(1, 200)");
+            let column = if partitioning.is_empty() { column } else { column.trim_end_matches(" unique") };
+            client.ok(&format!("alter table t add n {column}"));
+            assert_eq!(client.ok("select sum(n) from t").value(), "20100", "{partitioning}, {column}");
+            assert_eq!(client.ok("insert into t values (0) returning n").value(), "201", "{partitioning}, {column}");
+            if column.starts_with("positive") {
+                assert_eq!(client.err("update t set n = n - id * 1000 where id = 1"), "23514");
+            }
+            client.ok("drop table t");
+        }
+    }
+}
+
 /// A planner that tried each pair of tables with each condition would need an hour for this.
 #[test]
 fn hundreds_of_tables_can_be_joined() {

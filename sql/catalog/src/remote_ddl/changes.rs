@@ -9,6 +9,7 @@ use cairn_sql_types::functions::quote_ident;
 
 use super::{Part, PartKind, RemoteSchema, assignments, engine_options, needs_coordinator};
 use crate::capture_rules::{CAPTURE_OPTION, shard_option};
+use crate::check_text::uses;
 use crate::column_properties::VIRTUAL_STORAGE;
 use crate::functions::definition::deferral_words;
 use crate::schema::{Column, Deferral, Oid, Table, TableKind};
@@ -187,6 +188,13 @@ impl Changed<'_> {
                     continue;
                 }
                 _ if is.dropped => continue,
+                // The domain would apply its default and constraints to the rows before the coordinator fills them.
+                None if self.gets_domain_late(at, values) => {
+                    last.push(format!("ADD COLUMN {name} {}", after.type_text(is.ty, None)));
+                    let domain = after.type_text(is.declared(), is.notes.collation);
+                    changes.rules.push(alter(format!("ALTER COLUMN {name} TYPE {domain}")));
+                    (None, false)
+                }
                 None => {
                     last.push(format!("ADD COLUMN {}", after.column(is, value)));
                     (value.filter(|default| !needs_coordinator(default)), false)
@@ -218,6 +226,17 @@ impl Changed<'_> {
         // One command drops columns and changes all types, because each USING expression may read any old value.
         let types = Some([dropped, types].concat().join(", ")).filter(|actions| !actions.is_empty());
         changes.columns.extend(first.into_iter().chain(types).chain(last).map(alter));
+    }
+
+    /// Returns whether the coordinator fills this new column, and it has a domain that can be set afterwards. A column
+    /// that a generation expression reads cannot change its type.
+    fn gets_domain_late(&self, at: usize, values: &BTreeMap<(Oid, usize), InitialValue>) -> bool {
+        let column = &self.is.columns[at];
+        let reads_it =
+            |own: &Column| own.generated && own.default.as_deref().is_some_and(|text| uses(text, &column.name));
+        matches!(values.get(&(self.is.oid, at)), Some(InitialValue::FromHere))
+            && column.domain.is_some_and(|domain| domain.element().is_none())
+            && !self.is.columns.iter().any(reads_it)
     }
 
     /// Returns the actions that rename a column and drop its expression, identity or default before a type change.
