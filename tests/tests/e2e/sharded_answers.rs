@@ -384,7 +384,12 @@ fn a_new_column_of_a_domain_is_filled_from_a_sequence() {
     client.ok("create sequence s; create domain counted as int default nextval('s')");
     client.ok("create domain positive as int not null check (value > 0)");
     for partitioning in ["", "partition by range (id)"] {
-        for column in ["counted", "counted unique", "positive default nextval('s')"] {
+        for column in [
+            "counted",
+            "counted unique",
+            "counted, add g int generated always as (n * 2) stored",
+            "positive default nextval('s')",
+        ] {
             client.ok(&format!("alter sequence s restart; create table t (id int) {partitioning} {SHARDED}"));
             if !partitioning.is_empty() {
                 client.ok("create table part partition of t default");

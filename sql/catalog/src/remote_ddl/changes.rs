@@ -179,6 +179,8 @@ impl Changed<'_> {
             let name = quote_ident(&is.name);
             let value = match values.get(&(self.is.oid, at)) {
                 Some(InitialValue::Text(text)) => Some(text.as_str()),
+                // The domain's own default may name a sequence that only the coordinator has.
+                Some(InitialValue::FromHere) if is.domain.is_some() => Some("NULL"),
                 Some(InitialValue::FromHere) | None => None,
             };
             // The remote column's default and NOT NULL state after it has been added, renamed or retyped.
