@@ -30,3 +30,16 @@ create table coded (id int primary key, code int unique, n positive);
 insert into coded values (1, 1, 1);
 insert into coded select i, 1, -i from generate_series(2, 9) i on conflict (code) do nothing;
 select * from coded;
+-- The values of a new column are checked, however they are computed.
+create sequence numbers;
+create domain drawn as bigint default nextval('numbers') check (value < 0);
+alter table coded add a drawn;
+alter table coded add a positive default -nextval('numbers');
+alter table coded add a positive default nullif(nextval('numbers') * 0, 0);
+alter table coded add a positive default -(random() + 1)::int;
+alter table coded add a positive generated always as (-id) stored;
+alter table tree add a positive default -nextval('numbers');
+alter table tree add a positive generated always as (-id) stored;
+alter table tree add a positive generated always as (id) stored, add b positive default nextval('numbers');
+select id, a, b > 0 from tree order by id;
+select * from coded;

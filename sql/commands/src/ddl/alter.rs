@@ -221,52 +221,41 @@ impl DdlContext<'_> {
         self.changed_relations.push(table.oid);
         let position = table.columns.len();
         let mut column = self.new_column(table.oid, position, new, table.schema)?;
-        if let (true, Some(rel), Some(value)) = (new.generated, new.rel, &new.default_expr) {
-            let mut changed = (**table).clone();
-            changed.columns.push(column);
-            changed.update_layout();
-            let (table, from) = self.with_new_row_space(changed)?;
-            let values = NewValues { rel, values: vec![(position, value.clone())] };
-            self.tasks.push(Task::FillGenerated { table, from, values });
-            return Ok(());
-        }
         let constant = match &new.default_expr {
+            Some(_) if new.generated && new.rel.is_some() => None,
+            _ if new.sequence.is_some() => None,
             None => Some(Datum::Null),
             Some(expr) => data::constant_value(&self.data(), expr)?,
         };
+        if new.not_null && constant.as_ref().is_some_and(Datum::is_null) {
+            self.tasks.push(Task::CheckEmpty { table: table.clone(), column: Box::new(column.clone()) });
+        }
+        column.missing = constant.clone().filter(|value| !value.is_null());
         let mut changed = (**table).clone();
-        if new.sequence.is_some() {
-            // Each row gets its own sequence value.
-            changed.columns.push(column);
-            changed.update_layout();
-            let (table, from) = self.with_new_row_space(changed)?;
-            let default = prepare::bind_column_default(self.catalog(), self.bind, self.eval, &table, position)?;
-            self.tasks.push(Task::FillColumn { table, from, position, default: Box::new(default) });
-            return Ok(());
-        }
-        match constant {
-            Some(value) => {
-                if new.not_null && value.is_null() {
-                    self.tasks.push(Task::CheckEmpty { table: table.clone(), column: Box::new(column.clone()) });
-                }
-                column.missing = Some(value).filter(|value| !value.is_null());
-                changed.columns.push(column);
-                changed.update_layout();
-                let table = self.edit.put_table(changed).map_err(stop_from_catalog_error)?;
-                if new.domain.is_some() {
-                    self.tasks.push(Task::CheckDomain { table, column: position, altered: false });
-                }
-                Ok(())
-            }
+        changed.columns.push(column);
+        changed.update_layout();
+        let table = match constant {
+            Some(_) => self.edit.put_table(changed).map_err(stop_from_catalog_error)?,
             None => {
-                changed.columns.push(column);
-                changed.update_layout();
                 let (table, from) = self.with_new_row_space(changed)?;
-                let default = Box::new(new.default_expr.clone().expect("only a default can vary"));
-                self.tasks.push(Task::FillColumn { table, from, position, default });
-                Ok(())
+                let value = match &new.default_expr {
+                    Some(value) if new.sequence.is_none() => value.clone(),
+                    _ => prepare::bind_column_default(self.catalog(), self.bind, self.eval, &table, position)?,
+                };
+                self.tasks.push(match new.rel.filter(|_| new.generated) {
+                    Some(rel) => {
+                        let values = NewValues { rel, values: vec![(position, value)] };
+                        Task::FillGenerated { table: table.clone(), from, values }
+                    }
+                    None => Task::FillColumn { table: table.clone(), from, position, default: Box::new(value) },
+                });
+                table
             }
+        };
+        if new.domain.is_some() {
+            self.tasks.push(Task::CheckDomain { table, column: position, altered: false });
         }
+        Ok(())
     }
 
     pub(crate) fn drop_column(&mut self, table: &Arc<Table>, column: usize, cascade: bool) -> Result<(), Stop> {
