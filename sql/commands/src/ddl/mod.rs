@@ -53,8 +53,8 @@ mod value_space;
 pub(crate) mod views;
 
 #[doc(hidden)]
-#[doc(hidden)]
 pub use self::depend::serial_default;
+#[doc(hidden)]
 pub use self::engine::MoveReport;
 
 use std::rc::Rc;
